@@ -169,8 +169,7 @@ impl NativeClient {
         let (batch, invalid) = records.show(|records| records.batch(records.all()))?;
         let options =
             set_all(AppendOptions::new(), &options, |options, name, value| options.set(name, value))?;
-        let client = self.inner.clone();
-        let append = async move { append_batch(&client, &stream, batch, options).await };
+        let append = append_batch(&self.inner, &stream, batch, options);
         self.port
             .run(env, to, limits, append, |outcome| Written { invalid, appended: Appended::of([outcome]) })
     }

@@ -248,6 +248,14 @@ impl ConsumerBase {
         self.pull(py, timeout, at_end)
     }
 
+    /// Gives back records of one batch that the application has not seen. They do not count as an attempt.
+    fn _return_unseen(&self, py: Python<'_>, ids: &Bound<'_, PyAny>) -> PyResult<()> {
+        let consumer = self.core(py)?;
+        let ids = record_id::list_argument(ids)?;
+        gate::detach(py, || hstreamdb::bindings::return_unseen(&consumer, &ids));
+        Ok(())
+    }
+
     /// Prepares a run for `run` and `run_records` in `hstreamdb._handlers`. These call the handlers from Python,
     /// because a daemon thread that is terminated at exit cannot unwind Rust frames.
     fn _new_run(&self, py: Python<'_>, records: bool, options: Option<&Bound<'_, PyDict>>) -> PyResult<Run> {
@@ -395,6 +403,15 @@ impl ConsumerBase {
 
 #[pymethods]
 impl Consumer {
+    /// Returns an iterator over single records. A loop over the consumer itself gives batches.
+    ///
+    /// Prefer `run_records`, which acknowledges, retries and extends the ack timeout for you. Here you acknowledge each
+    /// record yourself, and its ack timeout begins with its batch. If you leave the loop, the rest of the batch returns
+    /// to the server. Raises the errors of `next_batch`.
+    fn records(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
+        slf.py().import("hstreamdb._consumer_records")?.call_method1("asynchronous", (slf,))
+    }
+
     fn __aiter__(slf: Py<Self>) -> Py<Self> {
         slf
     }
@@ -406,6 +423,15 @@ impl Consumer {
 
 #[pymethods]
 impl SyncConsumer {
+    /// Returns an iterator over single records. A loop over the consumer itself gives batches.
+    ///
+    /// Prefer `run_records`, which acknowledges, retries and extends the ack timeout for you. Here you acknowledge each
+    /// record yourself, and its ack timeout begins with its batch. If you leave the loop, the rest of the batch returns
+    /// to the server. Raises the errors of `next_batch`.
+    fn records(slf: Bound<'_, Self>) -> PyResult<Bound<'_, PyAny>> {
+        slf.py().import("hstreamdb._consumer_records")?.call_method1("blocking", (slf,))
+    }
+
     fn __iter__(slf: Py<Self>) -> Py<Self> {
         slf
     }

@@ -22,7 +22,7 @@ use crate::{
     unsent,
     value_form::ValueForm,
 };
-use hstreamdb::bindings::declared::TargetLookup;
+use hstreamdb::bindings::declared::{TargetLookup, target_lookup};
 use hstreamdb::{
     AppendOutcome, CloseReport, Completion, ErrorKind, Posted, Producer as CoreProducer, ProducerBuilder,
     RecordBatch,
@@ -109,7 +109,7 @@ impl ProducerBase {
             slot: ForkGuard::new(slot),
             caller: caller.clone(),
             stream: stream.to_owned(),
-            declaration: ForkGuard::new(Arc::new(TargetLookup::new(client, stream))),
+            declaration: ForkGuard::new(Arc::new(target_lookup(client, stream))),
             form,
             on_batch: Callback::new(on_batch),
             listener: OnceLock::new(),

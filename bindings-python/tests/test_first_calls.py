@@ -24,6 +24,7 @@ class Execute(TableCase):
                 self.assertIsNone((await client.execute(f"CREATE TABLE {table} (n INT PRIMARY KEY, a TEXT)")).row_count)
                 inserted = await client.execute(f"INSERT INTO {table} (n) VALUES ($1), ($2)", [1, 2])
                 self.assertEqual((inserted.rows, inserted.row_count), ([], 2))
+                self.assertEqual(repr(inserted), "QueryResult([], row_count=2)")
                 found = await client.execute(f"SELECT * FROM {table} WHERE n = :n", {"n": 2}, codec=Item)
                 self.assertEqual((found, found.row_count, found.columns), ([Item(2)], 1, ["n", "a"]))
                 with self.assertRaises(hstreamdb.CodecError) as raised:
@@ -59,6 +60,26 @@ class Records(TableCase):
                 self.assertRaisesRegex(TypeError, "async for", list, reader.records())
 
         run(main())
+
+
+class ConsumerRecords(SubscriptionCase):
+    def test_leaving_a_loop_returns_the_rest_of_its_batch_without_an_attempt(self) -> None:
+        name = self.subscribe([b"1", b"2", b"3"])
+        with self.client.consumer(name) as consumer:
+            first = next(consumer.records())
+            first.ack()
+
+        async def rest() -> object:
+            seen = []
+            async with self.connect() as client, client.consumer(name) as consumer:
+                async for record in consumer.records():
+                    seen.append((record.payload, record.delivery_count))
+                    record.ack()
+                    if len(seen) == 2:
+                        await consumer.stop()
+            return seen
+
+        self.assertEqual((first.payload, run(rest())), (b"1", [(b"2", 1), (b"3", 1)]))
 
 
 class Frames(TableCase):

@@ -21,6 +21,7 @@ pub async fn run(url: &str) -> Result<()> {
     println!("stored as {}", receipt.await?);
 
     let consumer = client.consumer("billing").await?;
+    consumer.stop_on_signal(Duration::from_secs(30))?;
     let handle = consumer.clone();
     consumer.run_records(move |record, _context| bill(record, handle.clone())).await?;
     client.close(Duration::from_secs(10)).await

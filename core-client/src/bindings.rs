@@ -45,12 +45,27 @@ pub mod handlers {
 #[doc(hidden)]
 pub mod declared {
     pub use crate::declared::{
-        FitOptions, Fitter, InputKind, Misfit, MisfitLog, OnMisfit, Target, TargetLookup, stream_columns,
+        FitOptions, Fitter, InputKind, Misfit, MisfitLog, OnMisfit, Target, TargetLookup,
     };
     pub use hstreamdb_proto::sql_value::{
         self,
         declared::{ColumnType, DeclaredColumn, Scalar},
     };
+
+    use crate::{client::Client, error::Result};
+
+    /// Returns the lookup of a stream's declaration, without a call to the server.
+    pub fn target_lookup(client: &Client, stream: &str) -> TargetLookup {
+        TargetLookup::new(&client.cluster, stream)
+    }
+
+    /// Returns the declared columns of a stream. There are none if the server has no declarations.
+    ///
+    /// # Errors
+    /// `Unavailable`, `Timeout`, `Closed`.
+    pub async fn stream_columns(client: &Client, stream: &str) -> Result<Vec<DeclaredColumn>> {
+        crate::declared::stream_columns(&client.cluster, stream).await
+    }
 }
 
 use crate::{
@@ -58,6 +73,7 @@ use crate::{
     consumer::{Acker, Consumer, HandlerContext, RunOptions},
     error::{Error, ErrorKind, Result},
     producer::{AppendOutcome, CloseReport, Completion, Posted, Producer, Receipt},
+    reader::ReaderBuilder,
     record::{ReceivedBatch, RecordBatch, RecordId},
 };
 use std::{
@@ -84,7 +100,7 @@ pub fn post_batch(producer: &Producer, batch: RecordBatch, done: Completion) -> 
 
 /// Internal. Returns the client of a reader that is not open yet.
 #[doc(hidden)]
-pub fn client_of(builder: &crate::ReaderBuilder) -> Client {
+pub fn client_of(builder: &ReaderBuilder) -> Client {
     builder.client.clone()
 }
 
@@ -136,7 +152,7 @@ pub async fn close_unlogged(producer: &Producer, timeout: Duration) -> CloseRepo
 ///
 /// # Errors
 /// The error that its appends get until it is opened again.
-pub fn check_running(producer: &Producer) -> crate::Result<()> {
+pub fn check_running(producer: &Producer) -> Result<()> {
     producer.check_instance()
 }
 
@@ -209,17 +225,20 @@ pub async fn drain(producer: &Producer) {
 
 /// Like [`Client::append_batch`], with options for compression and the number of attempts.
 ///
+/// Calls with the same stream and options are stored in the order of the calls of this function. Each future must
+/// therefore be run or dropped before the later ones can finish.
+///
 /// If a [`Runtime`] cancels the call or its time limit passes, records that were never sent are withdrawn.
 ///
 /// # Errors
 /// Fails only if no record was appended. `InvalidArgument` if the options are invalid.
-pub async fn append_batch(
+pub fn append_batch(
     client: &Client,
     stream: &str,
     batch: RecordBatch,
     options: AppendOptions,
-) -> Result<AppendOutcome> {
-    client.append_packed(stream, batch, options).await
+) -> impl Future<Output = Result<AppendOutcome>> + Send + use<> {
+    client.append_packed(stream, batch, options)
 }
 
 /// Returns whether a handler call that was queued for another language's thread or event loop may still run.
@@ -298,7 +317,7 @@ pub fn nack_with_reason(
     ids: &[RecordId],
     delay: Option<Duration>,
     reason: &str,
-) -> crate::Result<()> {
+) -> Result<()> {
     acker.nack_with_reason(ids, delay, reason)
 }
 

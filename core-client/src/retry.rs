@@ -127,10 +127,6 @@ impl Operation {
         Operation { effect: Effect::Once, ..Operation::read(name) }
     }
 
-    pub(crate) const fn with_edition(self, needs_edition: bool) -> Self {
-        Operation { needs_edition, ..self }
-    }
-
     /// Sets the minimum timeout, for calls that take long on the server.
     pub(crate) const fn with_min_timeout(self, min_timeout: Duration) -> Self {
         Operation { min_timeout, ..self }

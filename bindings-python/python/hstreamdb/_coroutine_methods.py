@@ -13,7 +13,7 @@ from ._native import Client, Consumer, Events, PolledReader, Producer, Reader, R
 _PLAIN_METHODS = {
     Client: "consumer events key_reader metrics polled_reader producer query select shard_reader single_shard_reader "
     "stream_reader",
-    Consumer: "ack extend nack pause postpone reject resume stop_delivery stop_on_signal",
+    Consumer: "ack extend nack pause postpone records reject resume stop_delivery stop_on_signal",
     Events: "",
     PolledReader: "",
     Producer: "",

@@ -5,6 +5,7 @@ import concurrent.futures
 from datetime import date, datetime, timedelta
 from typing import (
     Any,
+    AsyncIterator,
     Awaitable,
     Callable,
     Dict,
@@ -78,6 +79,9 @@ class _Values(Protocol):
     def __iter__(self) -> Iterator[object]: ...
     def __len__(self) -> int: ...
     def count(self, __value: Any) -> int: ...
+
+class _Records(Iterator["ReceivedRecord[_T]"], AsyncIterator["ReceivedRecord[_T]"], Protocol[_T]):
+    """The records of a consumer. Use `async for`, or `for` with `hstreamdb.sync`."""
 
 #: A sequence for `$1` and `?`, or a mapping for `$name` and `:name`.
 Params = Union[None, _Values, Mapping[str, object]]
@@ -1575,6 +1579,14 @@ class Consumer(Generic[_T]):
         `UnauthenticatedError` or `ClosedError`.
         """
 
+    def records(self) -> _Records[_T]:
+        """Returns an iterator over single records. A loop over the consumer itself gives batches.
+
+        Prefer `run_records`, which acknowledges, retries and extends the ack timeout for you. Here you
+        acknowledge each record yourself, and its ack timeout begins with its batch. If you leave the loop,
+        the rest of the batch returns to the server. Raises the errors of `next_batch`.
+        """
+
     async def next_batch(self, timeout: Optional[Seconds] = None) -> Optional[ReceivedBatch[_T]]:
         """Returns the next batch, or `None` after `stop`. Cancel-safe: a cancellation or timeout loses no
         batch.
@@ -1815,6 +1827,14 @@ class SyncConsumer(Generic[_T]):
 
         Raises `NotFoundError` for an unknown subscription, `InvalidArgumentError` for an invalid name,
         `UnauthenticatedError` or `ClosedError`.
+        """
+
+    def records(self) -> _Records[_T]:
+        """Returns an iterator over single records. A loop over the consumer itself gives batches.
+
+        Prefer `run_records`, which acknowledges, retries and extends the ack timeout for you. Here you
+        acknowledge each record yourself, and its ack timeout begins with its batch. If you leave the loop,
+        the rest of the batch returns to the server. Raises the errors of `next_batch`.
         """
 
     def next_batch(self, timeout: Optional[Seconds] = None) -> Optional[ReceivedBatch[_T]]:

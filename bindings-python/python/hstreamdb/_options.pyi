@@ -52,6 +52,7 @@ class ClientOptions(TypedDict, total=False):
     reconnect_after_fork: Union[bool, None]
     #: Default: true in edition 2027, otherwise false.
     retry_first_append: Union[bool, None]
+    retry_open: Union[bool, None]
     tls: Union[bool, None]
 
 class ProducerOptions(TypedDict, total=False):

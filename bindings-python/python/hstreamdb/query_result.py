@@ -27,6 +27,12 @@ class QueryResult(List[Row]):
         #: The warnings that the call has issued.
         self.warnings = list(warnings)
 
+    def __repr__(self) -> str:
+        # Without the count, a successful change would look like a query without rows.
+        if self.row_count is None or (self.columns and self.row_count == len(self)):
+            return super().__repr__()
+        return f"QueryResult({super().__repr__()}, row_count={self.row_count})"
+
     @property
     def rows(self) -> List[Row]:
         """The rows, which are this list."""

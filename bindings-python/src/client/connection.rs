@@ -33,17 +33,11 @@ impl Arguments {
 pub struct Connection {
     pub core: ForkGuard<Client>,
     pub caller: Caller,
-    /// Each `append` holds a weak reference until its result reaches the program.
-    pub appends: Arc<()>,
 }
 
 impl Connection {
     fn new(core: Client, caller: Caller) -> Arc<Self> {
-        Arc::new(Connection {
-            caller: caller.with_native(is_native(&core)),
-            core: ForkGuard::new(core),
-            appends: Arc::default(),
-        })
+        Arc::new(Connection { caller: caller.with_native(is_native(&core)), core: ForkGuard::new(core) })
     }
 }
 

@@ -9,7 +9,6 @@ mod records;
 mod shard_readers;
 
 use crate::{
-    advice::Advice,
     arguments,
     caller::Caller,
     durations::{self, Seconds},
@@ -123,11 +122,6 @@ pub fn _connect_sync<'py>(
     connect_as(py, url, options, true)
 }
 
-static UNFINISHED_APPEND: Advice = Advice::new(
-    "the client was closed during client.append, so its records may be lost; await the append before closing, or use \
-     a producer",
-);
-
 impl ClientBase {
     fn close_within<'py>(&self, py: Python<'py>, timeout: Duration) -> PyResult<Bound<'py, PyAny>> {
         let client = self.connection.get(py)?;
@@ -143,16 +137,11 @@ impl ClientBase {
             Ok((closed, core.is_closed()))
         };
         let caller = client.caller.clone();
-        let appends = client.appends.clone();
         client.caller.call(py, close, move |py, (closed, is_closed)| {
             caller.flush_spans(py)?;
             // They may be methods of the client's owner, which the core would keep alive.
             if is_closed {
                 providers.iter().for_each(Callback::clear);
-                // The event loop may end before such an append reports its own error.
-                if std::sync::Arc::weak_count(&appends) > 0 {
-                    UNFINISHED_APPEND.give(py);
-                }
             }
             closed.map(|()| py.None()).map_err(|error| errors::raise(py, &error))
         })

@@ -42,17 +42,15 @@ impl Connection {
             }
             None => (batch, None),
         };
-        let core = self.core.clone();
+        let appending = append_batch(&self.core, &stream, batch, options);
         let call = async move {
-            let outcome = append_batch(&core, &stream, batch, options).await;
+            let outcome = appending.await;
             if let Some(span) = span {
                 span.end(outcome.as_ref());
             }
             outcome
         };
-        let in_progress = std::sync::Arc::downgrade(&self.appends);
         let result = self.caller.call(py, call, move |py, outcome| {
-            drop(in_progress);
             if append == Append::Single { append_loop::end(py, outcome) } else { all_ids(py, outcome) }
         });
         self.caller.flush_spans(py)?;

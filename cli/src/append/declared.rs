@@ -3,7 +3,7 @@
 use super::format::Format;
 use anyhow::Result;
 use hstreamdb::bindings::declared::{
-    FitOptions, Fitter, InputKind, Misfit, MisfitLog, OnMisfit, Target, TargetLookup,
+    FitOptions, Fitter, InputKind, Misfit, MisfitLog, OnMisfit, Target, target_lookup,
 };
 use hstreamdb::{Client, PayloadKind, Record};
 use std::sync::Arc;
@@ -19,7 +19,7 @@ impl Declared {
     /// # Errors
     /// The options need a declaration, and the server gives none.
     pub async fn find(client: &Client, stream: &str, options: FitOptions) -> Result<Option<Declared>> {
-        match TargetLookup::new(client, stream).find(options).await {
+        match target_lookup(client, stream).find(options).await {
             Err(error) if !options.needs_declaration() => {
                 eprintln!("hstream: the input is not checked: {}", crate::text::plain(&error.to_string()));
                 Ok(None)

@@ -1,16 +1,12 @@
 //! Management of connectors, the programs that the cluster runs to import and export records.
 
-use super::{
-    edition::Subject,
-    names,
-    row::{self, Row},
-    timestamp_ms,
-};
+use super::{edition::Subject, names, timestamp_ms};
 use crate::{
     client::Client,
     cluster::{Resource, Target, unary},
     error::{Error, ErrorKind, Result},
     retry::Operation,
+    row::{self, Row},
     value::{IntoValue, Shape, Value, described},
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
@@ -232,15 +228,14 @@ impl Client {
             config: config.to_owned(),
         };
         let operation = Operation::once("create connector").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
-        let create = |needs_edition| {
-            let operation = operation.with_edition(needs_edition);
+        let create = |operation| {
             unary!(self.cluster, create_connector(request.clone()), operation, Some(name), owner(name))
         };
         let connector = match kind {
             ConnectorKind::Sink => {
-                self.in_edition(operation.name, Subject::Sink { target, config }, create).await?
+                self.in_edition(operation, Subject::Sink { target, config }, create).await?
             }
-            _ => create(false).await?,
+            _ => create(operation).await?,
         };
         Ok(connector.into())
     }

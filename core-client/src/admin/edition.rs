@@ -8,6 +8,7 @@ use crate::{
     client::Client,
     cluster::BoundCall,
     error::{Error, ErrorKind, Result},
+    retry::Operation,
     spelling::advice,
 };
 use hstreamdb_proto::{
@@ -51,25 +52,26 @@ impl<'a> Subject<'a> {
 }
 
 impl Client {
-    /// Makes a call under the client's edition, if it has one. `call` is told whether it needs a node with the edition.
+    /// Makes a call under the client's edition, if it has one. `call` gets the operation, with its need for a node that
+    /// has the edition.
     ///
     /// # Errors
     /// Those of `call`. `Unimplemented` if no node has the edition and the call needs one of its options.
     pub(crate) async fn in_edition<T, Call: Future<Output = Result<T>>>(
         &self,
-        operation: &'static str,
+        operation: Operation,
         subject: Subject<'_>,
-        call: impl Fn(bool) -> Call,
+        call: impl Fn(Operation) -> Call,
     ) -> Result<T> {
         let cluster = &self.cluster;
-        let Some(edition) = cluster.settings().edition else { return call(false).await };
+        let Some(edition) = cluster.settings().edition else { return call(operation).await };
         let mut is_first = true;
         loop {
             let choice = self.needs_edition(edition, subject);
             let needs_edition = choice
                 .await
-                .map_err(|error| error.with_operation(operation).with_may_have_been_applied(false))?;
-            let error = match call(needs_edition).await {
+                .map_err(|error| error.with_operation(operation.name).with_may_have_been_applied(false))?;
+            let error = match call(Operation { needs_edition, ..operation }).await {
                 Ok(result) => return Ok(result),
                 Err(error) => error,
             };
@@ -113,6 +115,8 @@ impl Client {
     }
 
     /// Returns the options that the edition would add. `WAIT` is not among them, because a request can carry it.
+    ///
+    /// This repeats the rules of edition 2027 for older servers, and is frozen. Later editions need a newer node.
     async fn missing_options(&self, subject: Subject<'_>) -> Result<Vec<&'static str>> {
         let (sql, namespace) = match subject {
             Subject::Statement { sql, namespace } | Subject::NamedQuery { sql, namespace } => {

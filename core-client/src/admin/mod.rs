@@ -22,7 +22,6 @@ mod queries;
 mod queues;
 mod readers;
 mod relations;
-mod row;
 mod schemas;
 mod stats;
 mod storage;
@@ -37,6 +36,7 @@ mod subscriptions;
 mod trims;
 mod views;
 
+pub use crate::row::Row;
 pub use answer::AdminAnswer;
 pub use backlog::{ShardLag, SubscriptionLag};
 pub use cluster::ClusterDescription;
@@ -51,8 +51,6 @@ pub use policy::SubscriptionPolicy;
 pub use producer_names::ProducerName;
 pub use queries::{ParsedSql, QueryInfo, QueryKind, TaskState};
 pub use queues::{QueueInfo, QueueOptions};
-pub use row::Row;
-pub(crate) use row::from_wire as row_from_wire;
 pub use schemas::{Column, Schema};
 pub use stats::{
     ClusterRates, ClusterStats, NodeFailure, NodeStats, Stat, StatRefusal, StatSubject, StatUnit, StatValues,

@@ -1,15 +1,18 @@
 //! Management of continuous queries, and one-off SQL statements.
 
-use super::{edition::Subject, names, positive_secs_as_ms, row::Row};
+use super::{edition::Subject, names, positive_secs_as_ms};
 use crate::{
     client::Client,
     cluster::{Target, unary},
     error::Result,
-    push_query::Parameters,
+    parameters::Parameters,
     retry::Operation,
+    row::Row,
     value::{described, words},
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
+
+const CREATE_QUERY: Operation = Operation::sql_write("create query");
 
 /// The state of a query, or of the query that maintains a view.
 #[non_exhaustive]
@@ -173,12 +176,10 @@ impl Client {
     pub async fn create_query(&self, name: &str, sql: &str) -> Result<QueryInfo> {
         check("create query", name)?;
         let request = api::CreateQueryRequest { sql: sql.to_owned(), query_name: name.to_owned() };
-        let create = |needs_edition| {
-            let operation = Operation::sql_write("create query").with_edition(needs_edition);
+        let create = |operation| {
             unary!(self.cluster, create_query(request.clone()), operation, Some(name), owner(name))
         };
-        let query =
-            self.in_edition("create query", Subject::NamedQuery { sql, namespace: "" }, create).await?;
+        let query = self.in_edition(CREATE_QUERY, Subject::NamedQuery { sql, namespace: "" }, create).await?;
         Ok(query.into())
     }
 
@@ -199,8 +200,7 @@ impl Client {
             query_name: name.to_owned(),
             namespace: namespace.to_owned(),
         };
-        let create = |needs_edition| {
-            let operation = Operation::sql_write("create query").with_edition(needs_edition);
+        let create = |operation| {
             unary!(
                 self.cluster,
                 create_query_with_namespace(request.clone()),
@@ -209,7 +209,7 @@ impl Client {
                 owner(name)
             )
         };
-        let query = self.in_edition("create query", Subject::NamedQuery { sql, namespace }, create).await?;
+        let query = self.in_edition(CREATE_QUERY, Subject::NamedQuery { sql, namespace }, create).await?;
         Ok(query.into())
     }
 

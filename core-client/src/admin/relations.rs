@@ -1,6 +1,6 @@
 //! Tells tables, views and streams apart, for the statements that an earlier release would treat differently.
 
-use super::row;
+use crate::row;
 use crate::{
     client::Client,
     cluster::unary,

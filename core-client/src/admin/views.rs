@@ -4,13 +4,13 @@ use super::{
     edition::Subject,
     names, positive_secs_as_ms,
     queries::{ParsedSql, TaskState},
-    row::{self, Row},
 };
 use crate::{
     client::Client,
     cluster::{Resource, Target, unary},
     error::{Error, ErrorKind, Result},
     retry::Operation,
+    row::{self, Row},
     value::described,
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
@@ -113,13 +113,13 @@ impl Client {
     /// `Overloaded` if the result is too large, `Internal` if execution fails, `Unimplemented`, `Unavailable`,
     /// `Timeout`, `Closed`. Upstream servers also return `NotFound` if the view's query is not running.
     pub async fn execute_view_query(&self, sql: &str) -> Result<Vec<Row>> {
-        let read = |needs_edition| self.view_rows(sql, needs_edition);
-        let rows = self.in_edition("execute view query", Subject::sql(sql), read).await?;
+        let read = |operation| self.view_rows(operation, sql);
+        let rows =
+            self.in_edition(Operation::sql_read("execute view query"), Subject::sql(sql), read).await?;
         Ok(rows.into_iter().map(row::from_wire).collect())
     }
 
-    pub(crate) async fn view_rows(&self, sql: &str, needs_edition: bool) -> Result<Vec<Struct>> {
-        let operation = Operation::sql_read("execute view query").with_edition(needs_edition);
+    pub(crate) async fn view_rows(&self, operation: Operation, sql: &str) -> Result<Vec<Struct>> {
         let view = self.view_of(operation, sql).await?;
         let request = api::ExecuteViewQueryRequest { sql: sql.to_owned() };
         let (resource, target) = self.route_to_view(view.as_deref());
@@ -149,9 +149,8 @@ impl Client {
             namespace: namespace.to_owned(),
         };
         let (resource, target) = self.route_to_view(view.as_deref());
-        let read = |needs_edition| {
+        let read = |operation| {
             let request = request.clone();
-            let operation = operation.with_edition(needs_edition);
             unary!(
                 self.cluster,
                 execute_view_query_with_namespace(request),
@@ -160,7 +159,7 @@ impl Client {
                 target.clone()
             )
         };
-        let response = self.in_edition(operation.name, Subject::Statement { sql, namespace }, read).await?;
+        let response = self.in_edition(operation, Subject::Statement { sql, namespace }, read).await?;
         Ok(response.results.into_iter().map(row::from_wire).collect())
     }
 

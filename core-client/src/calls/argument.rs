@@ -8,7 +8,7 @@ use crate::{
     cluster::NodeAddress,
     error::{Error, ErrorKind, Result},
     options::{OptionScope, OptionValue, snake_case},
-    push_query::Parameters,
+    parameters::Parameters,
     reader::PolledReaderOptions,
     record::{Offset, RecordId},
     spelling::typed,

@@ -27,7 +27,7 @@ use crate::{
     client::Client,
     cluster::{Node, NodeAddress},
     error::{Error, ErrorKind, Result},
-    push_query::Parameters,
+    parameters::Parameters,
     reader::PolledReaderOptions,
     record::{Offset, RecordId},
     value::{Count, IntoValue as _, Shape, Value},

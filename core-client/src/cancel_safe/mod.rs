@@ -10,7 +10,8 @@ use crate::{
     reader::{PolledReader, Reader, StreamPosition},
     record::ReceivedBatch,
 };
-use source::{OnArrival, Source};
+use source::OnArrival;
+pub(crate) use source::Source;
 use std::{collections::VecDeque, fmt, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::{Notify, OwnedMutexGuard},

@@ -3,7 +3,6 @@
 use crate::{
     consumer::{Consumer, is_late},
     error::{Error, Result},
-    push_query::PushQuery,
     reader::{PolledReader, Reader, StreamPosition},
     record::ReceivedBatch,
 };
@@ -97,15 +96,5 @@ impl Source for PolledReader {
 
     fn position(&self) -> Option<StreamPosition> {
         Some(PolledReader::position(self))
-    }
-}
-
-impl Source for PushQuery {
-    async fn pull(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
-        self.next_batches(usize::try_from(max_batches).unwrap_or(usize::MAX)).await
-    }
-
-    fn position(&self) -> Option<StreamPosition> {
-        None
     }
 }

@@ -4,12 +4,18 @@ mod writing;
 
 use crate::{
     cluster::{AuthToken, BoundCall, Cluster, Events, Node, RawSettings, Resolver, TokenProvider},
-    error::Result,
+    error::{Error, ErrorKind, Result},
     metrics::{MetricsRecorder, MetricsSnapshot},
     options::OptionValue,
     producer::DirectProducers,
 };
-use std::{io, net::IpAddr, path::Path, sync::Arc, time::Duration};
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+    path::Path,
+    sync::Arc,
+    time::Duration,
+};
 
 /// A client for an HStreamDB cluster.
 ///
@@ -49,6 +55,12 @@ pub struct Client {
 }
 
 impl Client {
+    fn of(cluster: Cluster) -> Result<Client> {
+        let direct = Arc::new(DirectProducers::default());
+        direct.register(&cluster)?;
+        Ok(Client { cluster, direct })
+    }
+
     /// Connects with default options to a URL such as `hstream://host:6570,host2`. Use `hstreams://` for TLS. One
     /// reachable address is enough.
     ///
@@ -124,9 +136,9 @@ impl Client {
 
     /// Closes the client gracefully, within `timeout`.
     ///
-    /// Running handlers finish first, and can still append. Producers then flush and consumers send their pending
-    /// acknowledgements. Finally, calls in progress fail with `Closed`, and the connections are closed. A concurrent
-    /// second call waits for the first; later calls do nothing.
+    /// Running handlers finish first, and can still append. Producers and the client's own appends then flush, and
+    /// consumers send their pending acknowledgements. Finally, calls in progress fail with `Closed`, and the
+    /// connections are closed. A concurrent second call waits for the first; later calls do nothing.
     ///
     /// Consumers stop before this function returns, so no handler is called after that. The returned future does the
     /// rest.
@@ -316,7 +328,7 @@ impl ClientBuilder {
     fn set_path(self, option: &'static str, path: &Path) -> Result<Self> {
         match path.to_str() {
             Some(path) => self.set(option, path),
-            None => Err(crate::Error::new(crate::ErrorKind::InvalidArgument, "set client option")
+            None => Err(Error::new(ErrorKind::InvalidArgument, "set client option")
                 .with_resource(option)
                 .with_message("the path is not Unicode; pass the contents of the file instead")),
         }
@@ -485,14 +497,14 @@ impl ClientBuilder {
         self
     }
 
-    /// Replaces TCP with in-memory connections, for tests on simulated time. `connect` receives the node's port.
+    /// Replaces TCP with in-memory connections, for tests on simulated time.
     #[doc(hidden)]
     pub fn in_memory_connector<F, Fut>(mut self, connect: F) -> Self
     where
-        F: Fn(u16) -> Fut + Send + Sync + 'static,
+        F: Fn(SocketAddr) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = io::Result<tokio::io::DuplexStream>> + Send + 'static,
     {
-        self.settings.in_memory = Some(Arc::new(move |port| Box::pin(connect(port))));
+        self.settings.in_memory = Some(Arc::new(move |address| Box::pin(connect(address))));
         self
     }
 
@@ -554,7 +566,9 @@ impl ClientBuilder {
     /// # }
     /// ```
     ///
-    /// An error from the provider fails the call. A retryable error is retried like any failed attempt.
+    /// Until the provider has returned its first token, its error fails the call, unless the error is retryable. After
+    /// that, the current token is used until it expires, and errors other than `PermissionDenied` and `InvalidArgument`
+    /// are retried like an unavailable node.
     pub fn token_provider<F, Fut>(mut self, provider: F) -> Self
     where
         F: Fn() -> Fut + Send + Sync + 'static,
@@ -564,19 +578,18 @@ impl ClientBuilder {
         self
     }
 
-    /// Connects to the cluster. Tries all addresses concurrently and uses the first response.
+    /// Connects to the cluster. Tries all addresses concurrently, and uses the cluster that most of them belong to.
     ///
     /// # Errors
     /// Fails within the connect timeout: `InvalidArgument` if options are invalid or conflict, `Unauthenticated`,
     /// `PermissionDenied`, or `Unavailable` with the error of each address.
     pub async fn connect(self) -> Result<Client> {
-        let cluster = Cluster::connect(self.settings.finish()?).await?;
-        Ok(Client { cluster, direct: Arc::default() })
+        Client::of(Cluster::connect(self.settings.finish()?).await?)
     }
 
     /// Creates a client that connects at its first call.
     pub(crate) fn unconnected(&self) -> Result<Client> {
-        Ok(Client { cluster: Cluster::new(self.settings.finish()?)?, direct: Arc::default() })
+        Client::of(Cluster::new(self.settings.finish()?)?)
     }
 }
 

@@ -24,8 +24,9 @@ impl Client {
     /// The first append to a stream does so only with an edition or `retry_first_append`.
     ///
     /// The client uses an internal producer that sends immediately, so the guarantees of a producer apply, and
-    /// concurrent appends share batches. It caches the 64 most recently used producers, one per stream and set of
-    /// options. Dropping the future does not cancel a record that has been accepted.
+    /// concurrent appends share batches, in the order in which their futures are first polled. It caches the 64 most
+    /// recently used producers, one per stream and set of options. Dropping the future does not cancel a record that
+    /// has been accepted.
     ///
     /// # Errors
     /// Those of [`Producer::append`](crate::Producer::append) and of its receipt; `NotFound` when the stream does not
@@ -88,13 +89,16 @@ impl Client {
         result
     }
 
-    pub(crate) fn append_packed<'a>(
-        &'a self,
-        stream: &'a str,
+    /// Takes the call's place in the order of appends at once. Later calls wait until the future has run or is dropped.
+    pub(crate) fn append_packed(
+        &self,
+        stream: &str,
         batch: RecordBatch,
         options: AppendOptions,
-    ) -> BoundCall<'a, Result<AppendOutcome>> {
-        self.cluster.on_client_runtime(self.direct.append_batch(&self.cluster, stream, batch, options))
+    ) -> impl Future<Output = Result<AppendOutcome>> + Send + use<> {
+        let turn = self.direct.enqueue(stream, options);
+        let Client { cluster, direct } = self.clone();
+        async move { cluster.on_client_runtime(direct.append_batch(&cluster, turn, batch, options)).await }
     }
 
     /// As [`append_batch`](Self::append_batch), with compression.

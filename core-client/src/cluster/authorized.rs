@@ -111,6 +111,7 @@ fn no_token(error: Error) -> Status {
     let words = format!("cannot get a token: {error}");
     let body = ErrorBody::new(ErrorCode::InternalError, words, None::<()>).to_json();
     let mut status = match error.kind() {
+        ErrorKind::Unauthenticated => Status::unauthenticated(body),
         _ if error.is_retryable() => Status::unavailable(body),
         ErrorKind::InvalidArgument => Status::invalid_argument(body),
         ErrorKind::PermissionDenied => Status::permission_denied(body),

@@ -315,10 +315,8 @@ impl Cluster {
                 Ok(node) => return Ok(node),
                 Err(error) => error,
             };
-            if error.is_transport()
-                && let Some(node) = &node
-            {
-                self.mark_suspect(node, &error);
+            if let Some(node) = &node {
+                self.note_failure(node, &error);
             }
             let left = || total.saturating_sub(started.elapsed());
             // If the server's wait does not fit into the remaining time, a retry would replace its reason with a

@@ -24,6 +24,7 @@ use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::Instant,
 };
+use tokio_util::sync::CancellationToken;
 
 /// Counts the established connections per node, and emits an event when one opens or closes.
 #[derive(Debug)]
@@ -101,6 +102,8 @@ pub(crate) struct ConnectionState {
     opened: AtomicUsize,
     appends: AtomicUsize,
     trusted: AtomicBool,
+    /// Cancelled when the first data arrives, or the first socket closes.
+    first_event: CancellationToken,
     last_heard: LastHeard,
     download: Download,
     node: Arc<LastHeard>,
@@ -121,6 +124,7 @@ impl ConnectionState {
             opened: AtomicUsize::new(0),
             appends: AtomicUsize::new(0),
             trusted: AtomicBool::new(!tls),
+            first_event: CancellationToken::new(),
         })
     }
 
@@ -131,6 +135,11 @@ impl ConnectionState {
     /// Records that the TLS handshake has authenticated the node.
     pub(crate) fn trust(&self) {
         self.trusted.store(true, Ordering::Relaxed);
+    }
+
+    /// Waits until the peer has sent anything, or has closed the connection.
+    pub(crate) async fn first_data_or_end(&self) {
+        self.first_event.cancelled().await;
     }
 
     /// Returns when data last arrived on this connection.
@@ -216,6 +225,7 @@ pub(crate) struct MonitoredSocket<S> {
 impl<S> Drop for MonitoredSocket<S> {
     fn drop(&mut self) {
         self.state.open.fetch_sub(1, Ordering::AcqRel);
+        self.state.first_event.cancel();
         if self.answered {
             self.state.tracker.connection_closed(&self.state.address);
         }
@@ -234,9 +244,12 @@ impl<S: AsyncRead + Unpin> AsyncRead for MonitoredSocket<S> {
             self.state.last_heard.mark_received();
             self.state.node.mark_received();
             self.state.download.count(buffer.filled().len() - before);
-            if !self.answered && self.state.trusted.load(Ordering::Relaxed) {
-                self.answered = true;
-                self.state.tracker.connection_opened(&self.state.address);
+            if !self.answered {
+                self.state.first_event.cancel();
+                if self.state.trusted.load(Ordering::Relaxed) {
+                    self.answered = true;
+                    self.state.tracker.connection_opened(&self.state.address);
+                }
             }
         }
         result

@@ -7,19 +7,28 @@ use super::{
     connection_state::{ConnectionState, ConnectionTracker, MonitoredSocket},
     dns::Resolver,
     headers::CallHeaders,
+    hedging::first_response,
     identity::Identity,
 };
 use crate::{
     error::{Error, ErrorKind, Result},
+    lock::Mutex,
     metrics::Metrics,
 };
 use futures::future::BoxFuture;
 use hstreamdb_proto::metadata::LARGE_WINDOW_FRAME_BYTES;
 use http::Uri;
-use hyper_util::{client::legacy::connect::HttpConnector, rt::TokioIo};
+use hyper_util::{
+    client::legacy::connect::{HttpConnector, dns::Name},
+    rt::TokioIo,
+};
 use std::{
+    collections::HashMap,
+    convert::Infallible,
     error::Error as StdError,
-    io,
+    future::{Ready, ready},
+    io, iter,
+    net::SocketAddr,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -40,6 +49,8 @@ const TCP_KEEPALIVE_PROBES: u32 = 4;
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(40);
 /// Margin by which the channel's connect timeout exceeds the client's.
 const CHANNEL_MARGIN: Duration = Duration::from_millis(250);
+/// Delay before the next IP address of a name is tried too (RFC 8305).
+const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
 /// Timeout of an HTTP/2 ping, if pings are enabled.
 const HTTP2_PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// Largest HTTP/2 frame that a node may send. Each frame costs a system call, and the default is 16 KiB.
@@ -59,9 +70,9 @@ pub(super) struct Windows {
     pub large_for_requests: bool,
 }
 
-/// Opens an in-memory connection to a port.
+/// Opens an in-memory connection.
 pub(crate) type InMemoryConnector =
-    Arc<dyn Fn(u16) -> BoxFuture<'static, io::Result<DuplexStream>> + Send + Sync>;
+    Arc<dyn Fn(SocketAddr) -> BoxFuture<'static, io::Result<DuplexStream>> + Send + Sync>;
 
 /// The settings shared by all connections.
 #[derive(Clone)]
@@ -86,14 +97,27 @@ pub(crate) struct Connection {
     pub channel: Channel,
     pub state: Arc<ConnectionState>,
     pub made: Instant,
+    /// The IP address that the node's name has led to.
+    pub target: SocketAddr,
+}
+
+/// The last connection to an address.
+#[derive(Clone, Copy)]
+struct LastConnection {
+    target: SocketAddr,
+    /// Whether the next connection should try the name's other IP addresses first.
+    is_avoided: bool,
+    /// The time of the lookup and the connection.
+    connect_time: Duration,
 }
 
 /// Opens connections.
 pub(crate) struct Dialer {
     pub settings: ConnectionSettings,
     pub tracker: Arc<ConnectionTracker>,
-    metrics: Arc<Metrics>,
+    pub metrics: Arc<Metrics>,
     identity: Arc<Identity>,
+    last_connections: Mutex<HashMap<NodeAddress, LastConnection>>,
 }
 
 impl Dialer {
@@ -103,25 +127,71 @@ impl Dialer {
         metrics: Arc<Metrics>,
         identity: Arc<Identity>,
     ) -> Self {
-        Dialer { settings, tracker: Arc::new(tracker), metrics, identity }
+        Dialer { settings, tracker: Arc::new(tracker), metrics, identity, last_connections: Mutex::default() }
     }
 
-    /// Resolves the host and connects, trying IPv4 and IPv6 addresses in parallel.
+    /// Resolves the host and connects.
     ///
     /// # Errors
     /// `Unavailable`, within the connect timeout. Nothing was sent.
     pub(super) async fn connect(&self, address: &NodeAddress, windows: Windows) -> Result<Connection> {
-        let unavailable = |reason: String| {
-            Error::new(ErrorKind::Unavailable, "connect")
-                .with_node(address)
-                .with_message(reason)
-                .with_transport(true)
-        };
         let limit = self.settings.connect_timeout;
-        let state = ConnectionState::new(address.clone(), self.tracker.clone(), self.settings.tls.is_some());
-        let connector = self.connector(state.clone());
         let started = Instant::now();
-        // The timeout covers DNS, all addresses and the TLS handshake.
+        let connected = tokio::time::timeout(limit, self.connect_to_any(address, windows)).await;
+        let connected = connected
+            .unwrap_or_else(|_| Err(connect_error(address, format!("no connection within {limit:?}"))));
+        match &connected {
+            Ok(connection) => self.remember(address, connection, started.elapsed()),
+            Err(_) => self.metrics.connect_failures.add(1),
+        }
+        connected
+    }
+
+    /// Returns the IP addresses of a node.
+    pub(super) async fn resolve(&self, address: &NodeAddress) -> Result<Vec<SocketAddr>> {
+        let found = self.settings.names.resolve(address).await;
+        found.map_err(|error| connect_error(address, innermost(&error)).with_source(error))
+    }
+
+    /// Returns a connection to the first IP address that responds. The kernel of a frozen node still accepts one.
+    async fn connect_to_any(&self, address: &NodeAddress, windows: Windows) -> Result<Connection> {
+        let mut targets = self.resolve(address).await?;
+        if let [only] = targets[..] {
+            return self.connect_to(address, only, windows).await;
+        }
+        let last = self.last_connections.lock().get(address).copied();
+        if let Some(last) = last
+            && let Some(index) = targets.iter().position(|target| *target == last.target)
+        {
+            targets.rotate_left(index + usize::from(last.is_avoided));
+        }
+        let responding = first_response(targets, NEXT_ADDRESS_DELAY, |target| async move {
+            let connection = self.connect_to(address, target, windows).await?;
+            connection.state.first_data_or_end().await;
+            if connection.state.is_broken() {
+                return Err(connect_error(address, "the peer has closed the connection"));
+            }
+            Ok(connection)
+        });
+        match responding.await {
+            Ok((_, connection)) => Ok(connection),
+            // A refusal comes first, and says the least.
+            Err(mut failures) => {
+                Err(failures.pop().map_or_else(|| connect_error(address, "no address"), |last| last.1))
+            }
+        }
+    }
+
+    /// Connects to one IP address of a node, including the TLS handshake. The caller limits the time.
+    pub(super) async fn connect_to(
+        &self,
+        address: &NodeAddress,
+        target: SocketAddr,
+        windows: Windows,
+    ) -> Result<Connection> {
+        let state = ConnectionState::new(address.clone(), self.tracker.clone(), self.settings.tls.is_some());
+        let connector = self.connector(state.clone(), target);
+        let started = Instant::now();
         let connecting = async {
             let tls = match &self.settings.tls {
                 Some(certificates) => Some(certificates.current().await),
@@ -141,23 +211,40 @@ impl Dialer {
                 });
             endpoint.connect_with_connector(connector).await
         };
-        let result = tokio::time::timeout(limit, connecting).await;
-        let error = match result {
-            Ok(Ok(channel)) => {
-                state.trust();
-                state.record_connecting(started.elapsed());
-                self.metrics.connects.add(1);
-                return Ok(Connection { channel, state, made: Instant::now() });
-            }
-            Ok(Err(error)) => {
-                let refusal = self.settings.tls.as_ref().and_then(|certificates| certificates.refusal());
-                let unused = refusal.map(|refusal| format!("; renewed certificates are not used: {refusal}"));
-                unavailable(innermost(&error) + &unused.unwrap_or_default()).with_source(error)
-            }
-            Err(_) => unavailable(format!("no connection within {limit:?}")),
-        };
-        self.metrics.connect_failures.add(1);
-        Err(error)
+        let channel = connecting.await.map_err(|error| {
+            let refusal = self.settings.tls.as_ref().and_then(|certificates| certificates.refusal());
+            let unused = refusal.map(|refusal| format!("; renewed certificates are not used: {refusal}"));
+            connect_error(address, innermost(&error) + &unused.unwrap_or_default()).with_source(error)
+        })?;
+        state.trust();
+        state.record_connecting(started.elapsed());
+        self.metrics.connects.add(1);
+        Ok(Connection { channel, state, made: Instant::now(), target })
+    }
+
+    /// Records a connection that the client uses.
+    pub(super) fn remember(&self, address: &NodeAddress, connection: &Connection, connect_time: Duration) {
+        let last = LastConnection { target: connection.target, is_avoided: false, connect_time };
+        self.last_connections.lock().insert(address.clone(), last);
+    }
+
+    /// Makes the next connection begin with another IP address of the name, if it has one.
+    pub(super) fn avoid_last_target(&self, address: &NodeAddress) {
+        if let Some(last) = self.last_connections.lock().get_mut(address) {
+            last.is_avoided = true;
+        }
+    }
+
+    /// Returns how long the last connection to the address has taken, or else the longest time of any address.
+    pub(super) fn connect_time(&self, address: &NodeAddress) -> Duration {
+        let known = self.last_connections.lock();
+        let longest = || known.values().map(|last| last.connect_time).max().unwrap_or_default();
+        known.get(address).map_or_else(longest, |last| last.connect_time)
+    }
+
+    /// Forgets all addresses that `keep` rejects.
+    pub(super) fn retain(&self, keep: impl Fn(&NodeAddress) -> bool) {
+        self.last_connections.lock().retain(|address, _| keep(address));
     }
 
     fn endpoint(
@@ -184,19 +271,23 @@ impl Dialer {
         Ok(endpoint)
     }
 
-    fn connector(&self, state: Arc<ConnectionState>) -> Connector {
-        let mut http = HttpConnector::new_with_resolver(self.settings.names.clone());
+    fn connector(&self, state: Arc<ConnectionState>, target: SocketAddr) -> Connector {
+        let mut http = HttpConnector::new_with_resolver(Resolved(target));
         // TLS is layered on top.
         http.enforce_http(false);
-        // The timeout is divided among the addresses of a host, so that each is tried.
-        http.set_connect_timeout(Some(self.settings.connect_timeout));
         http.set_nodelay(true);
         http.set_keepalive(Some(TCP_KEEPALIVE));
         http.set_keepalive_interval(Some(TCP_KEEPALIVE_INTERVAL));
         http.set_keepalive_retries(Some(TCP_KEEPALIVE_PROBES));
         #[cfg(any(target_os = "linux", target_os = "android"))]
         http.set_tcp_user_timeout(Some(TCP_USER_TIMEOUT));
-        Connector { http, in_memory: self.settings.in_memory.clone(), state, metrics: self.metrics.clone() }
+        Connector {
+            http,
+            target,
+            in_memory: self.settings.in_memory.clone(),
+            state,
+            metrics: self.metrics.clone(),
+        }
     }
 
     /// Wraps a channel with the client's headers and cluster id. `timeout` is sent to the server as the
@@ -210,10 +301,34 @@ impl Dialer {
     }
 }
 
+/// The error of a connection that could not be opened.
+pub(super) fn connect_error(address: &NodeAddress, reason: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Unavailable, "connect").with_node(address).with_message(reason).with_transport(true)
+}
+
+/// Gives the HTTP connector an address that is already resolved.
+#[derive(Clone)]
+struct Resolved(SocketAddr);
+
+impl Service<Name> for Resolved {
+    type Response = iter::Once<SocketAddr>;
+    type Error = Infallible;
+    type Future = Ready<Result<Self::Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, _: Name) -> Self::Future {
+        ready(Ok(iter::once(self.0)))
+    }
+}
+
 /// Opens the sockets of one channel, including its automatic reconnects.
 #[derive(Clone)]
 struct Connector {
-    http: HttpConnector<Resolver>,
+    http: HttpConnector<Resolved>,
+    target: SocketAddr,
     in_memory: Option<InMemoryConnector>,
     state: Arc<ConnectionState>,
     metrics: Arc<Metrics>,
@@ -234,7 +349,7 @@ impl Service<Uri> for Connector {
     fn call(&mut self, uri: Uri) -> Self::Future {
         let connecting = match &self.in_memory {
             None => Either::Left(self.http.call(uri)),
-            Some(connect) => Either::Right(connect(uri.port_u16().unwrap_or_default())),
+            Some(connect) => Either::Right(connect(self.target)),
         };
         let state = self.state.clone();
         let metrics = self.metrics.clone();

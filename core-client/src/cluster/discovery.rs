@@ -2,7 +2,10 @@
 
 use super::{
     BoundCall, ClientEvent, Cluster, Inner, NodeAddress, Settings, SilencePolicy, Target,
-    hedging::first_response, identity::reported_id, nodes_of,
+    hedging::first_response,
+    identity::reported_id,
+    nodes_of,
+    survey::{Failure, Survey},
 };
 use crate::{
     error::{Error, ErrorKind, Result},
@@ -17,7 +20,6 @@ use tokio::{
     task::AbortHandle,
     time::{Instant, timeout},
 };
-use tonic::Response;
 
 /// Minimum interval between refreshes, however many calls fail.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
@@ -28,7 +30,7 @@ const FAILOVER_REFRESH_INTERVAL: Duration = Duration::from_millis(300);
 const REFRESH_HEDGE_DELAY: Duration = Duration::from_secs(1);
 
 impl Cluster {
-    /// Connects to all bootstrap addresses concurrently, and uses the first one that describes its cluster.
+    /// Connects to all bootstrap addresses concurrently, and uses the cluster that most of them describe.
     /// With `lazy_connect`, the first call does that.
     ///
     /// # Errors
@@ -51,35 +53,20 @@ impl Cluster {
     }
 
     pub(super) async fn find_first_node(&self) -> Result<()> {
-        let cluster = self;
-        let limit = cluster.settings().connect_timeout;
-        let limit =
-            cluster.end().map_or(limit, |end| limit.min(end.saturating_duration_since(Instant::now())));
-        let bootstrap = cluster.0.members.bootstrap().to_vec();
-        let answer = first_response(bootstrap.clone(), Duration::ZERO, |address| async move {
-            timeout(limit, cluster.describe_once(&address, limit, SilencePolicy::WaitForDeadline))
-                .await
-                .unwrap_or_else(|_| {
-                    Err(Error::new(ErrorKind::Unavailable, "connect")
-                        .with_node(&address)
-                        .with_message(format!("no answer within {limit:?}")))
-                })
-        })
-        .await;
-        match answer {
-            Ok((address, response)) => {
-                // Drop the connections to the other bootstrap addresses.
-                cluster.0.pool.retain(|other| *other == address);
-                cluster.prefer(&address);
-                cluster.apply_description(&response);
-                cluster.0.first_contact.mark_made();
-                cluster.start_discovery();
-                Ok(())
-            }
-            Err(failures) => {
-                Err(connect_error(&bootstrap, &failures, cluster.settings().connection.tls.is_some()))
-            }
+        let mut limit = self.settings().connect_timeout;
+        if let Some(end) = self.end() {
+            limit = limit.min(end.saturating_duration_since(Instant::now()));
         }
+        let bootstrap = self.0.members.bootstrap();
+        let mut survey = Survey::start(self.0.pool.dialer.clone(), bootstrap, limit);
+        let Some(answer) = self.choose_cluster(&mut survey).await else {
+            return Err(connect_error(bootstrap, &survey.failures, self.settings().connection.tls.is_some()));
+        };
+        self.join_cluster(answer);
+        self.report_other_clusters(survey);
+        self.0.first_contact.mark_made();
+        self.start_discovery();
+        Ok(())
     }
 
     /// Starts the background refresh task, replacing any earlier one.
@@ -248,30 +235,20 @@ impl Cluster {
         limit: Duration,
         policy: SilencePolicy,
     ) -> Result<DescribeClusterResponse> {
-        let response = self.ask_to_describe(address, limit, policy).await?;
+        let node_client = self.0.pool.client(address, limit).await?;
+        let mut client = HStreamApiClient::new(node_client.channel.clone().for_any_cluster())
+            .max_decoding_message_size(self.settings().connection.max_receive_bytes);
+        let answer = self.await_response(address, &node_client, policy, client.describe_cluster(())).await?;
+        let response = answer.map_err(|status| {
+            Error::from_status("describe cluster", &status)
+                .with_node(address)
+                .with_may_have_been_applied(false)
+        })?;
         if !self.0.identity.admits(reported_id(response.metadata()), self.is_bootstrap_address(address)) {
             return Err(Error::other_cluster("describe cluster").with_node(address));
         }
         self.note_capabilities(address, response.metadata());
         Ok(response.into_inner())
-    }
-
-    /// Fetches the description of whichever cluster responds at the address.
-    pub(super) async fn ask_to_describe(
-        &self,
-        address: &NodeAddress,
-        limit: Duration,
-        policy: SilencePolicy,
-    ) -> Result<Response<DescribeClusterResponse>> {
-        let node_client = self.0.pool.client(address, limit).await?;
-        let mut client = HStreamApiClient::new(node_client.channel.clone().for_any_cluster())
-            .max_decoding_message_size(self.settings().connection.max_receive_bytes);
-        let answer = self.await_response(address, &node_client, policy, client.describe_cluster(())).await?;
-        answer.map_err(|status| {
-            Error::from_status("describe cluster", &status)
-                .with_node(address)
-                .with_may_have_been_applied(false)
-        })
     }
 
     /// Fetches the cluster description with retries, and updates the node list.
@@ -317,17 +294,19 @@ impl Cluster {
     }
 }
 
-fn connect_error(bootstrap: &[NodeAddress], failures: &[(NodeAddress, Error)], tls: bool) -> Error {
+fn connect_error(bootstrap: &[NodeAddress], failures: &[Failure], tls: bool) -> Error {
     let telling = failures
         .iter()
-        .map(|(_, error)| error)
+        .map(|failure| &failure.error)
         .find(|error| matches!(error.kind(), ErrorKind::Unauthenticated | ErrorKind::PermissionDenied));
     let kind = telling.map_or(ErrorKind::Unavailable, Error::kind);
+    // Of a name's IP addresses, those that refuse the connection fail first, and say the least.
+    let last_error = |address: &NodeAddress| failures.iter().rfind(|failure| failure.address == *address);
     let mut reasons: Vec<String> = bootstrap
         .iter()
-        .map(|address| match failures.iter().find(|(failed, _)| failed == address) {
-            Some((_, error)) if error.message().is_empty() => (address, error.kind().name().to_owned()),
-            Some((_, error)) => match error.extra().and_then(Value::as_str) {
+        .map(|address| match last_error(address).map(|failure| &failure.error) {
+            Some(error) if error.message().is_empty() => (address, error.kind().name().to_owned()),
+            Some(error) => match error.extra().and_then(Value::as_str) {
                 Some(more) => (address, format!("{}: {more}", error.message())),
                 None => (address, error.message().to_owned()),
             },
@@ -347,12 +326,12 @@ fn connect_error(bootstrap: &[NodeAddress], failures: &[(NodeAddress, Error)], t
         Some(_) => reasons,
         None => format!("{reasons}; {}", connect_advice(&reasons, tls)),
     };
-    let http_status = failures.iter().find_map(|(_, error)| error.http_status());
+    let http_status = failures.iter().find_map(|failure| failure.error.http_status());
     let error = Error::new(kind, "connect to")
         .with_resource(shown.join(","))
         .with_message(message)
         .with_http_status(http_status);
-    match telling.or_else(|| failures.first().map(|(_, first)| first)) {
+    match telling.or_else(|| failures.first().map(|first| &first.error)) {
         Some(reason) => error.with_source(reason.clone()),
         None => error,
     }

@@ -1,15 +1,16 @@
 //! Resolves host names for every new connection, so that a node is found after its address changes.
 
-use hyper_util::client::legacy::connect::dns::Name;
+use super::address::NodeAddress;
 use std::{
+    collections::HashSet,
     io,
     net::{IpAddr, SocketAddr},
     pin::Pin,
     sync::Arc,
-    task::{Context, Poll},
-    vec,
 };
-use tower::Service;
+
+/// Maximum number of addresses of one name that the client uses.
+const MAX_ADDRESSES: usize = 64;
 
 type ResolveFuture = Pin<Box<dyn Future<Output = io::Result<Vec<IpAddr>>> + Send>>;
 
@@ -25,30 +26,42 @@ impl Resolver {
     {
         Resolver(Some(Arc::new(move |host| Box::pin(resolver(host)))))
     }
+
+    /// Returns the socket addresses of a node. There is at least one.
+    pub(super) async fn resolve(&self, address: &NodeAddress) -> io::Result<Vec<SocketAddr>> {
+        let host = address.host();
+        let port = address.port();
+        if let Ok(ip) = host.parse::<IpAddr>() {
+            return Ok(vec![(ip, port).into()]);
+        }
+        let mut found: Vec<SocketAddr> = match &self.0 {
+            Some(resolve) => {
+                resolve(host.to_owned()).await?.into_iter().map(|ip| (ip, port).into()).collect()
+            }
+            None => tokio::net::lookup_host((host, port)).await?.collect(),
+        };
+        let mut known = HashSet::new();
+        found.retain(|target| known.insert(*target));
+        if found.is_empty() {
+            return Err(io::Error::new(io::ErrorKind::NotFound, format!("{host:?} has no address")));
+        }
+        let mut found = alternate_families(found);
+        found.truncate(MAX_ADDRESSES);
+        Ok(found)
+    }
 }
 
-impl Service<Name> for Resolver {
-    type Response = vec::IntoIter<SocketAddr>;
-    type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
-
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
+/// Alternates between IPv4 and IPv6, so that a network without one of them delays a connection only once.
+fn alternate_families(found: Vec<SocketAddr>) -> Vec<SocketAddr> {
+    let prefers_ipv4 = found.first().is_some_and(SocketAddr::is_ipv4);
+    let (preferred, others): (Vec<_>, Vec<_>) =
+        found.into_iter().partition(|one| one.is_ipv4() == prefers_ipv4);
+    let mut others = others.into_iter();
+    let mut alternating = Vec::new();
+    for target in preferred {
+        alternating.push(target);
+        alternating.extend(others.next());
     }
-
-    fn call(&mut self, name: Name) -> Self::Future {
-        let host = name.as_str().to_owned();
-        let given = self.0.clone();
-        Box::pin(async move {
-            // The connector fills in the port.
-            let found: Vec<SocketAddr> = match given {
-                Some(resolve) => resolve(host.clone()).await?.into_iter().map(|ip| (ip, 0).into()).collect(),
-                None => tokio::net::lookup_host((host.as_str(), 0)).await?.collect(),
-            };
-            if found.is_empty() {
-                return Err(io::Error::new(io::ErrorKind::NotFound, format!("{host:?} has no address")));
-            }
-            Ok(found.into_iter())
-        })
-    }
+    alternating.extend(others);
+    alternating
 }

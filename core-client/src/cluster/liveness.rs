@@ -18,7 +18,8 @@ use tonic::Status;
 /// Multiplier of the silence timeout for consumer sessions. Abandoning a session causes redeliveries, and the
 /// cluster needs seconds to reassign the subscription anyway.
 const SESSION_FACTOR: u32 = 3;
-/// Multiplier of the silence timeout for connecting, which takes several round trips with TLS.
+/// Multiplier of the silence timeout for connecting, which takes several round trips with TLS. It also applies to the
+/// time of the previous connection.
 const CONNECT_FACTOR: u32 = 2;
 /// Minimum silence timeout, in round trips of the connection.
 const MIN_ROUND_TRIPS: u32 = 4;
@@ -230,17 +231,18 @@ impl Cluster {
         });
     }
 
-    /// Awaits a connection, but fails early if it is slow and another node is available. A pooled connection
-    /// keeps opening in the background.
+    /// Awaits a connection, but fails early if it is unusually slow and another node is available. A pooled connection
+    /// keeps opening in the background, and then sets what is usual.
     pub(super) async fn await_connection<T>(
         &self,
         node: &NodeAddress,
         connecting: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        let limit = self.settings().silence_timeout.saturating_mul(CONNECT_FACTOR);
-        if limit.is_zero() {
+        let silence_timeout = self.settings().silence_timeout;
+        if silence_timeout.is_zero() {
             return connecting.await;
         }
+        let limit = silence_timeout.max(self.0.pool.dialer.connect_time(node)).saturating_mul(CONNECT_FACTOR);
         let mut status_changes = self.0.members.status_changes();
         let mut connecting = pin!(connecting);
         tokio::select! {
@@ -301,10 +303,12 @@ impl Cluster {
                 }
                 continue;
             }
-            let due = last_heard.last_activity() + interval;
+            // Behind a shared address, other connections may lead to other nodes.
+            let witness = if self.0.members.is_shared(node) { state.last_heard() } else { &**last_heard };
+            let due = witness.last_activity() + interval;
             tokio::select! {
                 () = sleep_until(due) => {
-                    if last_heard.last_activity() + interval <= Instant::now() && last_heard.claim_probe(due).1 {
+                    if witness.last_activity() + interval <= Instant::now() && witness.claim_probe(due).1 {
                         return ProbeAction::Probe;
                     }
                 }

@@ -159,6 +159,11 @@ impl Members {
         matches!(self.state.lock().nodes.as_slice(), [node] if node.address == *address)
     }
 
+    /// Whether several nodes have this address, such as that of a balancer.
+    pub(crate) fn is_shared(&self, address: &NodeAddress) -> bool {
+        self.state.lock().nodes.iter().filter(|node| node.address == *address).count() > 1
+    }
+
     /// Replaces the node list. A suspect stays suspect while it is listed as running or unavailable, because
     /// the cluster may detect failures later than this client. Other suspicions are dropped, except those of
     /// bootstrap addresses.

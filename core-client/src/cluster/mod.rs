@@ -25,12 +25,14 @@ mod link_estimate;
 mod liveness;
 mod members;
 mod outage_log;
+mod outage_retries;
 mod owners;
 mod pool;
 mod probe;
 mod round_trips;
 mod route;
 mod settings;
+mod survey;
 mod tls;
 mod token;
 mod uplink;
@@ -105,6 +107,8 @@ use write_barrier::WriteBarriers;
 const CLOSE_GRACE: Duration = Duration::from_millis(250);
 /// The least time that `close` has left after calls that may outlast its timeout.
 const CLOSE_TIME_AFTER_CALLS: Duration = Duration::from_secs(5);
+/// A refusal discards only connections of this age. That limits the rate of new ones while all nodes refuse.
+const MIN_DISCARDED_AGE: Duration = Duration::from_millis(200);
 
 /// A component, such as a producer or consumer, that must be closed before its client.
 pub(crate) trait Closable: Send + Sync {
@@ -120,8 +124,8 @@ pub(crate) trait Closable: Send + Sync {
         None
     }
 
-    /// Returns a future that waits for running handlers, if there are any. They may still use the other components.
-    fn finish_handlers(&self, _timeout: Duration) -> Option<BoxFuture<'static, ()>> {
+    /// Returns a future that waits for work that may still use the other components, such as running handlers.
+    fn finish_dependent_work(&self, _timeout: Duration) -> Option<BoxFuture<'static, ()>> {
         None
     }
 
@@ -384,15 +388,43 @@ impl Cluster {
         }
     }
 
-    /// Handles a transport failure: drops the node's connections, prefers other nodes until it responds
-    /// again, and schedules a refresh of the node list.
+    /// Handles a failed call, so that the next attempt reaches another node if that can help.
+    pub(crate) fn note_failure(&self, address: &NodeAddress, error: &Error) {
+        if error.is_transport() {
+            self.mark_suspect(address, error);
+        } else if error.asks_for_another_node() {
+            self.0.members.leave(address);
+            // Behind a balancer, or a name with several IP addresses, only a new connection leads to another node.
+            self.0.pool.discard(address, MIN_DISCARDED_AGE);
+        }
+    }
+
+    /// Like [`note_failure`](Self::note_failure), for a dedicated connection. An answer on it says nothing about the
+    /// shared connections, which may lead to another node.
+    pub(crate) fn note_dedicated_failure(&self, address: &NodeAddress, error: &Error) {
+        if error.is_other_cluster() {
+            self.suspect(address, error);
+        } else if error.is_transport() {
+            self.mark_suspect(address, error);
+        }
+        if error.is_other_cluster() || error.asks_for_another_node() {
+            self.0.pool.dialer.avoid_last_target(address);
+        }
+    }
+
+    /// Handles a transport failure: drops the node's connections, and suspects it.
     pub(crate) fn mark_suspect(&self, address: &NodeAddress, error: &Error) {
-        self.0.outage_cause.begins(address, error);
-        let number = self.0.members.suspect(address);
         // If the node is already suspect, keep recent connections. A broken one is replaced anyway, and a
         // silent one cannot have been detected yet.
-        let age = if number.is_some() { Duration::ZERO } else { self.min_detection_time() };
+        let age = if self.is_suspect(address) { self.min_detection_time() } else { Duration::ZERO };
         self.0.pool.discard(address, age);
+        self.suspect(address, error);
+    }
+
+    /// Prefers other nodes until this one responds again, and schedules a refresh of the node list.
+    fn suspect(&self, address: &NodeAddress, error: &Error) {
+        self.0.outage_cause.begins(address, error);
+        let number = self.0.members.suspect(address);
         if let Some(number) = number {
             self.0.pool.mark_unconfirmed(address, self.min_detection_time() / 2);
             self.0.owners.forget_node(address);
@@ -408,11 +440,9 @@ impl Cluster {
         self.0.refresh.notify_one();
     }
 
-    /// Handles a rejection by a live node when another node may succeed: forgets the cached owner and
-    /// schedules a refresh of the node list.
-    pub(crate) fn reroute(&self, address: &NodeAddress, resource: &Resource) {
+    /// Forgets the cached owner of a resource that a live node has rejected, and schedules a refresh of the node list.
+    pub(crate) fn reroute(&self, resource: &Resource) {
         self.0.owners.forget(resource);
-        self.0.members.leave(address);
         self.0.refresh.notify_one();
     }
 
@@ -585,9 +615,9 @@ impl Cluster {
             }
             let began = Instant::now();
             let mut left = timeout;
-            let handlers: Vec<_> = held.iter().filter_map(|held| held.finish_handlers(timeout)).collect();
-            if !handlers.is_empty() {
-                join_all(handlers).await;
+            let work: Vec<_> = held.iter().filter_map(|held| held.finish_dependent_work(timeout)).collect();
+            if !work.is_empty() {
+                join_all(work).await;
                 left = timeout.saturating_sub(began.elapsed());
             }
             let closables = closables();

@@ -34,7 +34,7 @@ type Opening = Shared<BoxFuture<'static, Result<Connection>>>;
 
 /// Connections by address.
 pub(crate) struct Pool {
-    dialer: Arc<Dialer>,
+    pub(super) dialer: Arc<Dialer>,
     background: Arc<BackgroundRuntime>,
     nodes: Arc<Mutex<HashMap<NodeAddress, Channels>>>,
 }
@@ -70,6 +70,13 @@ impl Pool {
         let result = opening.clone().await;
         self.settle(address, &opening, &result);
         Ok(self.over(result?, Some(timeout)))
+    }
+
+    /// Replaces the node's connections with one that is open already.
+    pub(super) fn adopt(&self, address: &NodeAddress, connection: Connection, connect_time: Duration) {
+        self.dialer.remember(address, &connection, connect_time);
+        let channels = Channels { slots: vec![Slot::Open(connection)], ..Channels::default() };
+        self.nodes.lock().insert(address.clone(), channels);
     }
 
     /// Whether the node has a working connection.
@@ -207,8 +214,10 @@ impl Pool {
         self.dialer.tracker.mark_unconfirmed(address, lately);
     }
 
-    /// Drops the node's connections that are at least `age` old. Calls in progress keep theirs.
+    /// Drops the node's connections that are at least `age` old. Calls in progress keep theirs. New ones prefer another
+    /// IP address of the name.
     pub(crate) fn discard(&self, address: &NodeAddress, age: Duration) {
+        self.dialer.avoid_last_target(address);
         let mut nodes = self.nodes.lock();
         let Some(channels) = nodes.get_mut(address) else { return };
         for slot in &mut channels.slots {
@@ -221,5 +230,6 @@ impl Pool {
     /// Drops the connections to all addresses that `keep` rejects.
     pub(crate) fn retain(&self, keep: impl Fn(&NodeAddress) -> bool) {
         self.nodes.lock().retain(|address, _| keep(address));
+        self.dialer.retain(keep);
     }
 }

@@ -20,13 +20,13 @@ use tokio::sync::mpsc;
 /// A cluster client with the methods of the upstream crate. [`inner`](Self::inner) gives access to the full API.
 #[derive(Debug, Clone)]
 pub struct Client {
-    inner: crate::Client,
+    inner: crate::client::Client,
     tls: Option<ClientTlsConfig>,
 }
 
 /// Wraps a client, for example one built with options that the upstream crate lacks.
-impl From<crate::Client> for Client {
-    fn from(inner: crate::Client) -> Self {
+impl From<crate::client::Client> for Client {
+    fn from(inner: crate::client::Client) -> Self {
         Client { inner, tls: None }
     }
 }
@@ -43,7 +43,7 @@ impl Client {
     ) -> Result<Self> {
         let mut url = server_url.into();
         let tls = channel_provider_settings.tls;
-        let mut builder = crate::Client::builder();
+        let mut builder = crate::client::Client::builder();
         if let Some(tls) = &tls {
             if let Some((scheme, rest)) = url.split_once("://")
                 && scheme.eq_ignore_ascii_case("hstream")
@@ -57,7 +57,7 @@ impl Client {
     }
 
     /// Returns the underlying client, which has the full API.
-    pub fn inner(&self) -> &crate::Client {
+    pub fn inner(&self) -> &crate::client::Client {
         &self.inner
     }
 
@@ -149,7 +149,7 @@ impl Client {
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
     pub async fn list_consumers<T: Into<String>>(&self, subscription_id: T) -> Result<Vec<Consumer>> {
         let consumers = self.inner.list_consumers(&subscription_id.into()).await?;
-        let shape = |consumer: crate::ConsumerInfo| Consumer {
+        let shape = |consumer: crate::admin::ConsumerInfo| Consumer {
             name: consumer.name,
             uri: consumer.uri,
             user_agent: consumer.user_agent,

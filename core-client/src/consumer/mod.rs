@@ -149,7 +149,7 @@ impl Closable for Handle {
         shared.has_awaited_call().then(|| async move { shared.settle(deadlines).await }.boxed())
     }
 
-    fn finish_handlers(&self, timeout: Duration) -> Option<BoxFuture<'static, ()>> {
+    fn finish_dependent_work(&self, timeout: Duration) -> Option<BoxFuture<'static, ()>> {
         let shared = Arc::clone(&self.shared);
         let deadlines = begin_stop(&shared, timeout);
         (!shared.handlers.settled())

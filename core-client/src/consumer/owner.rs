@@ -163,7 +163,7 @@ impl Owner {
             if !error.is_transport() {
                 cluster.trust(&address);
             } else if error.is_other_cluster() {
-                cluster.mark_suspect(&address, &error);
+                cluster.note_dedicated_failure(&address, &error);
             }
             // Probes have no side effects.
             Err(error.with_node(address).with_resource(subscription).with_may_have_been_applied(false))

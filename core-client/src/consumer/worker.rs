@@ -188,10 +188,8 @@ impl Worker {
         let end = session.run().instrument(span).await;
         *delivered = session.delivered;
         self.without = session.without.take();
-        if let End::Lost(error) = &end
-            && error.is_transport()
-        {
-            self.cluster.mark_suspect(&session.owner.address, error);
+        if let End::Lost(error) = &end {
+            self.cluster.note_dedicated_failure(&session.owner.address, error);
         }
         end
     }
@@ -377,8 +375,9 @@ async fn leave_now(shared: &ConsumerShared, mut control: watch::Receiver<Control
 fn is_final(error: &Error) -> bool {
     match error.kind() {
         ErrorKind::NotFound => error.message() != NO_NODES,
+        // A failure of the token provider is retryable.
+        ErrorKind::Unauthenticated => !error.is_retryable(),
         ErrorKind::InvalidArgument
-        | ErrorKind::Unauthenticated
         | ErrorKind::PermissionDenied
         | ErrorKind::Unimplemented
         | ErrorKind::Closed

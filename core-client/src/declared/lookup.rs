@@ -2,7 +2,6 @@
 
 use super::{Misfit, Target, columns_of, describe, quoted};
 use crate::{
-    client::Client,
     cluster::Cluster,
     error::{Error, ErrorKind, Result},
 };
@@ -87,11 +86,7 @@ pub struct TargetLookup {
 
 impl TargetLookup {
     /// Makes no call yet.
-    pub fn new(client: &Client, stream: &str) -> Self {
-        TargetLookup::in_cluster(&client.cluster, stream)
-    }
-
-    pub(crate) fn in_cluster(cluster: &Cluster, stream: &str) -> Self {
+    pub(crate) fn new(cluster: &Cluster, stream: &str) -> Self {
         TargetLookup { cluster: cluster.clone(), stream: stream.to_owned(), recent: Mutex::new(None) }
     }
 

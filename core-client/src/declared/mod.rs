@@ -16,12 +16,10 @@ pub use misfits::{Misfit, MisfitLog};
 pub use target::Target;
 
 use crate::{
-    admin::{Row, row_from_wire},
-    client::Client,
     cluster::{Cluster, unary},
     error::{ErrorKind, Result},
-    push_query::Parameters,
     retry::Operation,
+    row::{self, Row},
 };
 use hstreamdb_proto::api::CommandQuery;
 use hstreamdb_proto::parse::sql::quote_name;
@@ -29,25 +27,17 @@ use hstreamdb_proto::sql_value::declared::ColumnType;
 use serde_json::Value as Json;
 
 /// Returns the declared columns of a stream. There are none if the server has no declarations.
-///
-/// # Errors
-/// `Unavailable`, `Timeout`, `Closed`.
-pub async fn stream_columns(client: &Client, stream: &str) -> Result<Vec<DeclaredColumn>> {
+pub(crate) async fn stream_columns(cluster: &Cluster, stream: &str) -> Result<Vec<DeclaredColumn>> {
     let sql = format!("DESCRIBE STREAM {};", quoted(stream));
-    Ok(columns_of(&describe(&client.cluster, sql).await?, "declaredColumns"))
+    Ok(columns_of(&describe(cluster, sql).await?, "declaredColumns"))
 }
 
-/// Returns the result columns of a `SELECT` whose types follow from declarations.
+/// Returns the result columns of a `SELECT` whose types follow from declarations. `describe` runs its `DESCRIBE`.
 pub(crate) async fn result_columns(
-    client: &Client,
-    select: &str,
-    parameters: &Parameters,
+    cluster: &Cluster,
+    describe: impl Future<Output = Result<Vec<Row>>>,
 ) -> Result<Vec<DeclaredColumn>> {
-    let sql = format!("DESCRIBE {select}");
-    Ok(columns_of(
-        &description(&client.cluster, client.execute_query_with(&sql, parameters)).await?,
-        "columns",
-    ))
+    Ok(columns_of(&description(cluster, describe).await?, "columns"))
 }
 
 /// A quoted name is never a keyword.
@@ -75,7 +65,7 @@ async fn describe(cluster: &Cluster, stmt_text: String) -> Result<Json> {
         let operation = Operation::sql_read(lookup::OPERATION);
         let request = CommandQuery { stmt_text };
         let response = unary!(cluster, execute_query(request), operation, None).await?;
-        Ok(response.result_set.into_iter().map(row_from_wire).collect())
+        Ok(response.result_set.into_iter().map(row::from_wire).collect())
     };
     description(cluster, rows).await
 }

@@ -9,6 +9,8 @@ use hstreamdb_proto::api::ErrorCode;
 pub(super) fn advice(error: &Inner, detail: &str) -> Option<String> {
     let code = error.code.and_then(|code| ErrorCode::try_from(code).ok());
     let advice = match (error.kind, code) {
+        // The token provider has failed, and its own error is the message.
+        (ErrorKind::Unauthenticated, _) if error.retryable => None,
         (ErrorKind::Unauthenticated, _) => Some("check {auth_token}[, or {username} and {password}]"),
         (ErrorKind::PermissionDenied, _) => Some("use credentials that allow it"),
         (ErrorKind::Unimplemented, _) => Some("use a server that offers it"),

@@ -32,6 +32,13 @@ impl Error {
         self.0.other_cluster
     }
 
+    /// Whether a live node has answered that it cannot serve the call now.
+    pub(crate) fn asks_for_another_node(&self) -> bool {
+        // An error of the token provider has a status too, and is the source.
+        let is_response = self.0.status.is_some() && !self.0.transport && self.0.source.is_none();
+        is_response && self.kind() == ErrorKind::Unavailable
+    }
+
     /// Converts a failed gRPC call. The status and the server's code determine the kind; the JSON body, if any, has
     /// the details.
     pub(crate) fn from_status(operation: impl Into<Cow<'static, str>>, status: &tonic::Status) -> Self {
@@ -61,7 +68,8 @@ impl Error {
         inner.http_status = http.map(|response| response.0.as_u16());
         inner.transport = transport;
         inner.source = own.map(|error| Arc::new(error.clone()) as _);
-        inner.retryable = transport || is_retryable(status.code(), body.as_ref());
+        inner.retryable =
+            transport || own.is_some_and(Error::is_retryable) || is_retryable(status.code(), body.as_ref());
         inner.may_have_been_applied = match http {
             Some(response) => response.may_have_been_applied(),
             None if transport => !is_unprocessed(status),

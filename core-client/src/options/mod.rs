@@ -179,6 +179,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Client, "native", Bool, "", "false", "Return times, decimals, bytes and large integers in records and SQL rows as the language's own values, unless a call says otherwise. Appends store such values with type labels, which programs without this option then see. In Rust, the type that you read into decides."),
     spec(Client, "reconnect_after_fork", Bool, "", "false", "Python: in a forked process, the client opens connections of its own. Inherited producers, consumers and readers stay closed."),
     spec(Client, "retry_first_append", Bool, "", "false", "While no server is available, the client's first append to a stream retries for two minutes, as later ones do. false: it fails after retry_max_attempts, unless it has a delivery timeout."),
+    spec(Client, "retry_open", Bool, "", "false", "While no server is available, opening a producer retries for its delivery timeout, and opening a reader for max_outage_ms. false: both fail after retry_max_attempts."),
     spec(Client, "tls", Bool, "", "", "Use TLS when only hosts are given. For url and urls, the scheme decides."),
     spec(Client, "tls_ca_pem", BytesKind, "", "", "CA certificates (PEM) that the client trusts. Default: the system's root certificates."),
     spec(Client, "tls_cert_pem", BytesKind, "", "", "Client certificate chain (PEM) for mutual TLS. Requires tls_key_pem."),

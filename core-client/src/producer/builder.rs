@@ -218,6 +218,8 @@ impl ProducerBuilder {
 
     /// Validates the options, fetches the stream's shards and creates the producer.
     ///
+    /// With the client option `retry_open`, it retries for the delivery timeout while no server is available.
+    ///
     /// # Errors
     /// `InvalidArgument` if an option is invalid, `NotFound` if the stream does not exist, `Unavailable` or
     /// `Closed`. With a name, `Unimplemented` if a node does not support names, or `FailedPrecondition` if the name has
@@ -228,10 +230,15 @@ impl ProducerBuilder {
 
     fn building(self) -> BoundCall<'static, Result<Producer>> {
         let cluster = self.cluster.clone();
-        cluster.on_client_runtime(self.build_inner())
+        cluster.on_client_runtime(async move {
+            let ProducerSettings { delivery_timeout, retry_max_attempts, .. } = self.settings;
+            let build = || self.clone().build_once();
+            self.cluster.open_handle("open producer", delivery_timeout, retry_max_attempts, build).await
+        })
     }
 
-    async fn build_inner(self) -> Result<Producer> {
+    /// Creates the producer, and fails early if no server is available.
+    pub(super) async fn build_once(self) -> Result<Producer> {
         let (cluster, stream, mut settings) = self.into_parts()?;
         let runtime = cluster.background().runtime().clone();
         let request_timeout = settings.request_timeout.unwrap_or(cluster.settings().request_timeout);
@@ -241,7 +248,7 @@ impl ProducerBuilder {
             error.with_remedy_for(ErrorKind::NotFound, "[create it with {create_stream}]")
         })?;
         let stamps = cluster.any_node_has(|node| node.producer_sequence).await?;
-        settings.check = ColumnCheck::open(TargetLookup::in_cluster(&cluster, &stream), settings.fit).await?;
+        settings.check = ColumnCheck::open(TargetLookup::new(&cluster, &stream), settings.fit).await?;
         let identity = match &settings.name {
             Some(name) => {
                 let (producer_id, instance) = opening::open(&cluster, &stream, &map, name).await?;

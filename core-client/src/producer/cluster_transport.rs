@@ -108,12 +108,12 @@ impl ClusterTransport {
             permit.acknowledged(started.elapsed());
             return answer;
         };
+        self.cluster.note_failure(&node, error);
         if error.is_transport() {
-            self.cluster.mark_suspect(&node, error);
             permit.failed();
         } else if error.kind() == ErrorKind::Unavailable {
             // The node is reachable but cannot store the batch. Another node may be able to.
-            self.cluster.reroute(&node, &Resource::Shard(shard));
+            self.cluster.reroute(&Resource::Shard(shard));
         }
         answer
     }

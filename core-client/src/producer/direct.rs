@@ -2,10 +2,11 @@
 
 use super::{
     AppendOutcome, Compression, ManyReceipt, Producer, ProducerBuilder,
+    call_order::{CallOrder, Turn},
     settings::{self, DELIVERY_TIMEOUT},
 };
 use crate::{
-    cluster::Cluster,
+    cluster::{Closable, Cluster},
     declared::OnMisfit,
     error::{Error, ErrorKind, Result},
     lock::Mutex,
@@ -18,10 +19,10 @@ use crate::{
 use std::{collections::HashMap, fmt, sync::Arc, time::Duration};
 use tokio::{
     sync::OnceCell,
-    time::{Instant, sleep, sleep_until, timeout_at},
+    time::{Instant, sleep_until, timeout_at},
 };
 
-/// Maximum number of cached producers. An evicted producer still sends the records that it accepted.
+/// Maximum number of cached producers, unless more are in use. A second producer for one target would break the order.
 const MAX_CACHED_PRODUCERS: usize = 64;
 /// Extra time for a batch to report its outcome after its deadline.
 const OUTCOME_GRACE: Duration = Duration::from_millis(100);
@@ -120,7 +121,10 @@ impl AppendOptions {
 /// The producers behind `Client::append`. The client owns them: they hold the cluster, so storing them in the
 /// cluster would create a reference cycle.
 #[derive(Default)]
-pub(crate) struct DirectProducers(Mutex<ProducerCache>);
+pub(crate) struct DirectProducers {
+    cache: Mutex<ProducerCache>,
+    order: Arc<CallOrder>,
+}
 
 #[derive(Default)]
 struct ProducerCache {
@@ -132,7 +136,13 @@ struct ProducerCache {
 }
 
 /// Cache key: the stream and the append options.
-type Target = (String, AppendOptions);
+pub(super) type Target = (String, AppendOptions);
+
+/// A cached producer, which stays in the cache while a call has it.
+struct InUse {
+    producer: Producer,
+    _slot: Arc<OnceCell<Producer>>,
+}
 
 struct Slot {
     producer: Arc<OnceCell<Producer>>,
@@ -147,8 +157,8 @@ impl ProducerCache {
             slot.last_use = last_use;
             return slot.producer.clone();
         }
-        if self.slots.len() >= MAX_CACHED_PRODUCERS
-            && let Some(oldest) = self.oldest()
+        while self.slots.len() >= MAX_CACHED_PRODUCERS
+            && let Some(oldest) = self.oldest_unused()
         {
             self.slots.remove(&oldest);
         }
@@ -157,19 +167,40 @@ impl ProducerCache {
         producer
     }
 
-    /// Returns the least recently used entry, preferring producers without pending records.
-    fn oldest(&self) -> Option<Target> {
-        let is_busy =
-            |slot: &Slot| slot.producer.get().is_some_and(|producer| producer.pending().records > 0);
-        let oldest = self.slots.iter().min_by_key(|(_, slot)| (is_busy(slot), slot.last_use));
+    /// Returns the least recently used entry without calls and pending records.
+    fn oldest_unused(&self) -> Option<Target> {
+        let is_unused = |slot: &Slot| {
+            Arc::strong_count(&slot.producer) == 1
+                && slot.producer.get().is_none_or(|producer| producer.pending().records == 0)
+        };
+        let oldest =
+            self.slots.iter().filter(|(_, slot)| is_unused(slot)).min_by_key(|(_, slot)| slot.last_use);
         oldest.map(|(target, _)| target.clone())
     }
 }
 
 impl DirectProducers {
+    /// Makes the close of the cluster wait for the calls in progress.
+    ///
+    /// # Errors
+    /// `Closed`.
+    pub(crate) fn register(&self, cluster: &Cluster) -> Result<()> {
+        cluster.register(Arc::downgrade(&(self.order.clone() as Arc<dyn Closable>)))
+    }
+
+    /// Takes the place of a call behind the earlier ones with the same stream and options.
+    pub(crate) fn enqueue(&self, stream: &str, options: AppendOptions) -> Turn {
+        // The deadline of a call enforces a shorter limit, so such calls share a producer.
+        let delivery_timeout = options.delivery_timeout.filter(|limit| *limit > DELIVERY_TIMEOUT);
+        self.order.enqueue((stream.to_owned(), AppendOptions { delivery_timeout, ..options }))
+    }
+
     pub(crate) async fn append(&self, cluster: &Cluster, stream: &str, record: Record) -> Result<RecordId> {
-        let producer = self.producer(cluster, stream, AppendOptions::default(), None).await?;
-        match producer.append_one(&record).await.map_err(with_close_remedy)?.await {
+        let turn = self.enqueue(stream, AppendOptions::default());
+        let InUse { producer, _slot } = self.producer(cluster, &turn, AppendOptions::default(), None).await?;
+        let receipt = producer.append_one(&record).await.map_err(with_close_remedy)?;
+        drop(turn);
+        match receipt.await {
             // The stream was recreated since the last use, and the producer now has the new shards.
             Err(error) if is_stale(&error) => producer.append_one(&record).await?.await,
             result => result,
@@ -179,7 +210,7 @@ impl DirectProducers {
     pub(crate) async fn append_batch(
         &self,
         cluster: &Cluster,
-        stream: &str,
+        turn: Turn,
         batch: RecordBatch,
         options: AppendOptions,
     ) -> Result<AppendOutcome> {
@@ -189,8 +220,9 @@ impl DirectProducers {
             .into_iter()
             .chain(cluster.end())
             .min();
-        let producer = self.producer(cluster, stream, options, end).await?;
+        let InUse { producer, _slot } = self.producer(cluster, &turn, options, end).await?;
         let receipt = accepted(&producer, &batch, end).await.map_err(with_close_remedy)?;
+        drop(turn);
         let outcome = settled(&producer, receipt, end).await?;
         let stale: Vec<usize> = outcome
             .errors
@@ -215,82 +247,64 @@ impl DirectProducers {
         }
     }
 
-    /// Returns the producer of a stream. Opening it can outlast an outage, as the delivery of a batch does.
+    /// Returns the producer of a call when it is that call's turn. Opening it can outlast an outage, as the delivery of
+    /// a batch does.
     async fn producer(
         &self,
         cluster: &Cluster,
-        stream: &str,
+        turn: &Turn,
         options: AppendOptions,
         end: Option<Instant>,
-    ) -> Result<Producer> {
+    ) -> Result<InUse> {
         let retries = options.delivery_timeout.is_some() || cluster.settings().retry_first_append;
-        // `end` enforces a shorter limit, so such calls share a producer.
-        let delivery_timeout = options.delivery_timeout.filter(|limit| *limit > DELIVERY_TIMEOUT);
-        let options = AppendOptions { delivery_timeout, ..options };
-        let started = Instant::now();
-        let end = end.unwrap_or(started + DELIVERY_TIMEOUT);
-        let mut delays = cluster.retry_policy().unlimited().backoff(|| cluster.random_unit());
-        let mut tries = 0_u32;
-        let mut cause = None;
-        while let Ok(opened) = timeout_at(end, self.open(cluster, stream, options)).await {
-            let error = match opened {
-                Err(error) if retries && is_outage(&error) => error,
-                opened => return opened.map_err(with_close_remedy),
-            };
-            tries = tries.saturating_add(error.tries());
-            // An attempt that the deadline has cut short does not show the cause.
-            cause = cause.filter(|_| error.kind() == ErrorKind::Timeout).or(Some(error));
-            let has_attempts = options.retry_max_attempts.is_none_or(|most| tries < most);
-            let Some(delay) = delays.next().filter(|delay| has_attempts && Instant::now() + *delay < end)
-            else {
-                break;
-            };
-            tokio::select! {
-                () = cluster.closed() => return Err(with_close_remedy(cluster.closed_error("append"))),
-                () = sleep(delay) => {}
-            }
-        }
-        Err(cause.map_or_else(|| out_of_time(stream), |error| error.with_tries(tries, started.elapsed())))
+        let max_attempts = if retries { options.retry_max_attempts } else { Some(0) };
+        let end = end.unwrap_or_else(|| Instant::now() + DELIVERY_TIMEOUT);
+        let late = || out_of_time(&turn.target.0);
+        let open = || self.open(cluster, &turn.target);
+        let opened = cluster.retry_through_outage("append", end, max_attempts, open).await;
+        let producer = opened.ok_or_else(late)?.map_err(with_close_remedy)?;
+        timeout_at(end, turn.wait()).await.map_err(|_| late())?;
+        Ok(producer)
     }
 
-    async fn open(&self, cluster: &Cluster, stream: &str, options: AppendOptions) -> Result<Producer> {
-        let target = (stream.to_owned(), options);
+    async fn open(&self, cluster: &Cluster, target: &Target) -> Result<InUse> {
+        let (stream, options) = target;
         let slot = {
-            let mut kept = self.0.lock();
+            let mut kept = self.cache.lock();
             if cluster.background().has_moved() && !kept.has_moved {
                 // The old producers still send the records that they accepted.
                 *kept = ProducerCache { has_moved: true, ..ProducerCache::default() };
             }
-            kept.slot(&target)
+            kept.slot(target)
         };
         let build = || async {
             // A caller that stops waiting, for example after a timeout, knows that its records may fail.
-            options
-                .builder(cluster, stream)
-                .build()
-                .await
-                .inspect(|producer| producer.unseen_failures().disable())
+            let built = Box::pin(options.builder(cluster, stream).build_once()).await;
+            built.inspect(|producer| producer.unseen_failures().disable())
         };
-        let built = slot.get_or_try_init(build).await.cloned();
-        if built.is_err() {
-            let mut kept = self.0.lock();
-            // Names of missing streams must not evict producers.
-            if kept.slots.get(&target).is_some_and(|known| Arc::ptr_eq(&known.producer, &slot)) {
-                kept.slots.remove(&target);
-            }
+        let error = match slot.get_or_try_init(build).await.cloned() {
+            Ok(producer) => return Ok(InUse { producer, _slot: slot }),
+            Err(error) => error,
+        };
+        let mut kept = self.cache.lock();
+        drop(slot);
+        // Names of missing streams must not evict producers. Calls that still open one keep their slot.
+        let is_unused = |slot: &Slot| Arc::strong_count(&slot.producer) == 1 && !slot.producer.initialized();
+        if kept.slots.get(target).is_some_and(is_unused) {
+            kept.slots.remove(target);
         }
-        built
+        Err(error)
     }
 }
 
 fn with_close_remedy(error: Error) -> Error {
-    error.with_remedy_for(ErrorKind::Closed, "await the append before closing, or use a producer")
+    error.with_remedy_for(ErrorKind::Closed, "await the append before closing, or give the close more time")
 }
 
 impl fmt::Debug for DirectProducers {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DirectProducers")
-            .field("producers", &self.0.lock().slots.len())
+            .field("producers", &self.cache.lock().slots.len())
             .finish_non_exhaustive()
     }
 }
@@ -346,10 +360,6 @@ fn out_of_time(stream: &str) -> Error {
         .with_retryable(true)
 }
 
-fn is_outage(error: &Error) -> bool {
-    error.kind() == ErrorKind::Timeout || error.kind() == ErrorKind::Unavailable && error.is_retryable()
-}
-
 fn is_stale(error: &Error) -> bool {
     error.kind() == ErrorKind::Routing && !error.may_have_been_applied()
 }
@@ -393,16 +403,17 @@ mod tests {
     }
 
     #[test]
-    fn producer_cache_evicts_the_least_recently_used() {
+    fn producer_cache_evicts_the_least_recently_used_unless_a_call_has_it() {
         let mut kept = ProducerCache::default();
         let plain = |stream: String| (stream, AppendOptions::new());
+        let _in_use = kept.slot(&plain("in use".into()));
         let packed = ("always".to_owned(), AppendOptions::new().compression(Compression::Gzip));
         for stream in 0..MAX_CACHED_PRODUCERS + 10 {
             kept.slot(&packed);
             kept.slot(&plain(stream.to_string()));
         }
         assert_eq!(kept.slots.len(), MAX_CACHED_PRODUCERS);
-        assert!(kept.slots.contains_key(&packed));
+        assert!(kept.slots.contains_key(&packed) && kept.slots.contains_key(&plain("in use".into())));
         assert!(!kept.slots.contains_key(&plain("always".into())), "another way to write to it");
         assert!(!kept.slots.contains_key(&plain("0".into())));
     }

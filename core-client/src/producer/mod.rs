@@ -6,6 +6,7 @@ mod batch;
 mod batch_progress;
 mod batcher;
 mod builder;
+mod call_order;
 mod cluster_transport;
 mod delivery;
 mod deprecated;

@@ -1,6 +1,6 @@
 //! Validates the parameters that a binding has converted from the values of its language.
 
-use super::Parameters;
+use crate::parameters::Parameters;
 use crate::{
     error::{Error, ErrorKind, Result},
     field_path::FieldPath,

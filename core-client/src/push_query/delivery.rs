@@ -1,13 +1,14 @@
 //! [`QueryDelivery`]: the rows and warnings of a query, for bindings.
 
-use super::{Parameters, PushQuery, handle::Streams};
+use super::{PushQuery, handle::Streams};
 use crate::{
-    cancel_safe::{CancelSafe, PendingDelivery},
+    cancel_safe::{CancelSafe, PendingDelivery, Source},
     client::Client,
     declared::{DeclaredColumn, result_columns},
     error::{Error, ErrorKind, Result},
     lock::Mutex,
-    reader::QueryWarning,
+    parameters::Parameters,
+    reader::{QueryWarning, StreamPosition},
     record::{PayloadKind, ReceivedBatch},
 };
 use hstreamdb_proto::{label::PlainRow, parse::sql::StatementKind};
@@ -68,7 +69,9 @@ impl QueryDelivery {
         if !StatementKind::of(sql).is_query() {
             return Ok(Vec::new());
         }
-        result_columns(self.query().client(), sql, parameters).await
+        let client = self.query().client();
+        let describe = format!("DESCRIBE {sql}");
+        result_columns(&client.cluster, client.execute_query_with(&describe, parameters)).await
     }
 
     /// Returns the query, for its columns and current warnings.
@@ -143,4 +146,14 @@ pub fn plain_json(kind: PayloadKind, payload: &[u8]) -> Result<String> {
         PayloadKind::Raw => serde_json::to_string(&crate::record::plain_payload(kind, payload)?),
     };
     text.map_err(|error| Error::new(ErrorKind::Codec, "read row").with_message(error.to_string()))
+}
+
+impl Source for PushQuery {
+    async fn pull(&self, max_batches: u32) -> Result<Vec<ReceivedBatch>> {
+        self.next_batches(usize::try_from(max_batches).unwrap_or(usize::MAX)).await
+    }
+
+    fn position(&self) -> Option<StreamPosition> {
+        None
+    }
 }

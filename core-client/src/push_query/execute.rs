@@ -1,12 +1,14 @@
 //! Runs statements that have one response: chooses their call, their node and their timeout.
 
-use super::{Parameters, PushQuery, Rows};
+use super::{PushQuery, Rows};
 use crate::{
-    admin::{CONNECTOR_CALL_TIMEOUT, Row, edition::Subject, row_from_wire},
+    admin::{CONNECTOR_CALL_TIMEOUT, Row, edition::Subject},
     client::Client,
     cluster::Target,
     error::{Error, ErrorKind, Result},
+    parameters::Parameters,
     retry::Operation,
+    row,
     warning::warn,
 };
 use bytes::Bytes;
@@ -118,34 +120,36 @@ impl Client {
         // The request says so too, for a node without editions.
         defaults.needs_outcome |= self.cluster.settings().waits_for_outcomes();
         let spelled_out = defaults.strict.then(|| with_option(sql, "STRICT", "TRUE"));
-        let send = |needs_edition| self.call_with_statement(sql, parameters, defaults, needs_edition);
-        self.in_edition(OPERATION, Subject::sql(spelled_out.as_deref().unwrap_or(sql)), send).await
+        let change = RowChange::of(sql);
+        defaults.wait = (defaults.wait || defaults.needs_outcome) && change.is_some();
+        let mut operation =
+            if is_append(change.as_ref(), defaults) { Operation::once(OPERATION) } else { operation_of(sql) };
+        let is_long = operation.grows_with_data
+            && (defaults.needs_outcome || change.is_none() && sets_option(sql, "ONLINE"));
+        if is_long && self.cluster.settings().statement_timeout.is_none() {
+            operation = operation.with_min_timeout(OUTCOME_TIMEOUT);
+        }
+        let send =
+            |operation| self.call_with_statement(operation, sql, change.as_ref(), parameters, defaults);
+        self.in_edition(operation, Subject::sql(spelled_out.as_deref().unwrap_or(sql)), send).await
     }
 
     async fn call_with_statement(
         &self,
+        operation: Operation,
         sql: &str,
+        change: Option<&RowChange>,
         parameters: &Parameters,
-        Defaults { wait, needs_outcome, strict }: Defaults,
-        needs_edition: bool,
+        defaults: Defaults,
     ) -> Result<ExecuteResponse> {
+        let Defaults { wait, needs_outcome, strict } = defaults;
         let cluster = &self.cluster;
-        let change = RowChange::of(sql);
         if change.is_some() {
             cluster.write_barriers().pass().await;
             // The choice of the call depends on the capabilities.
             cluster.on_client_runtime(cluster.ensure_connected()).await?;
         }
-        let wait = (wait || needs_outcome) && change.is_some();
-        let is_append = change.as_ref().is_some_and(|change| change.is_plain_insert) && !wait && !strict;
-        let mut operation = if is_append { Operation::once(OPERATION) } else { operation_of(sql) };
-        let is_long =
-            operation.grows_with_data && (needs_outcome || change.is_none() && sets_option(sql, "ONLINE"));
-        if is_long && cluster.settings().statement_timeout.is_none() {
-            operation = operation.with_min_timeout(OUTCOME_TIMEOUT);
-        }
-        let operation = operation.with_edition(needs_edition);
-        let target = change.as_ref().map_or(Target::Any, |change| Target::Table(&change.target));
+        let target = change.map_or(Target::Any, |change| Target::Table(&change.target));
         let received = |response: tonic::Response<ExecuteResponse>| {
             cluster.note_owner(&target, response.metadata());
             response.into_inner()
@@ -153,7 +157,7 @@ impl Client {
         let json = || if parameters.is_empty() { String::new() } else { parameters.json().to_owned() };
         // Only `Execute` returns all warnings of a definition.
         let is_definition = needs_outcome && code(sql).next().is_some_and(|verb| verb.is("CREATE"));
-        let prefers_execute = is_definition || change.is_some() && !is_append;
+        let prefers_execute = is_definition || change.is_some() && !is_append(change, defaults);
         // Statements may contain secrets, so errors and spans have no resource.
         if wait || strict || prefers_execute && cluster.has_seen(|node| node.execute) {
             let request = ExecuteRequest { sql: sql.to_owned(), parameters: json(), wait, strict };
@@ -198,6 +202,11 @@ fn warn_of_unknown_outcome(sql: &str) {
     }
 }
 
+/// Whether a statement only appends its rows.
+fn is_append(change: Option<&RowChange>, defaults: Defaults) -> bool {
+    change.is_some_and(|change| change.is_plain_insert) && !defaults.wait && !defaults.strict
+}
+
 fn operation_of(sql: &str) -> Operation {
     if is_read(sql) {
         Operation::sql_read(OPERATION)
@@ -227,7 +236,7 @@ fn rows(response: ExecuteResponse) -> Result<Vec<Row>> {
 }
 
 pub(super) fn decode_row(row: Bytes) -> Result<Row> {
-    Struct::decode(row).map(row_from_wire).map_err(|error| {
+    Struct::decode(row).map(row::from_wire).map_err(|error| {
         Error::new(ErrorKind::Internal, OPERATION)
             .with_message(error.to_string())
             .with_may_have_been_applied(true)

@@ -1,9 +1,10 @@
 //! [`PushQuery`]: the handle of a running query of any kind.
 
-use super::parameters::Parameters;
 use super::remote::{Form, REMOVAL_TIMEOUT, Remote};
 use super::statement::Statement;
 use super::temporary;
+use crate::parameters::Parameters;
+use crate::retry::Operation;
 use crate::{
     admin::{Row, TaskState, edition::Subject},
     client::Client,
@@ -90,12 +91,8 @@ impl PushQuery {
         streams: Streams,
     ) -> Result<Self> {
         let statement = Statement::read(sql)?;
-        let start = |needs_edition| {
-            let mut statement = statement.clone();
-            statement.needs_edition = needs_edition;
-            Running::starting(client, statement, parameters, streams)
-        };
-        let started = client.in_edition("query", Subject::sql(sql), start).await;
+        let start = |operation| Running::starting(client, operation, statement.clone(), parameters, streams);
+        let started = client.in_edition(Operation::sql_read("query"), Subject::sql(sql), start).await;
         let running =
             started.map_err(|error| error.with_operation("query").with_may_have_been_applied(false))?;
         let running = Arc::new(running);
@@ -266,6 +263,7 @@ impl Running {
 
     fn starting<'a>(
         client: &'a Client,
+        operation: Operation,
         statement: Statement,
         parameters: &'a Parameters,
         streams: Streams,
@@ -275,7 +273,7 @@ impl Running {
             if statement.emits_changes() {
                 let text = "SELECT … EMIT CHANGES has no finite result; run it with query";
                 return match streams {
-                    Streams::Follow => Running::push(client, &statement, parameters).await,
+                    Streams::Follow => Running::push(client, operation, &statement, parameters).await,
                     Streams::Scan => Err(Error::new(ErrorKind::InvalidArgument, "query").with_message(text)),
                 };
             }
@@ -284,16 +282,16 @@ impl Running {
                 let sql = statement.select().to_owned();
                 let json = parameters.json().to_owned();
                 let request = SelectRequest { sql, parameters: json, credit: 0, detect_push_query: follows };
-                match select::open(&client.cluster, request, statement.needs_edition).await {
+                match select::open(&client.cluster, operation, request).await {
                     Ok(Some((results, info))) => return Ok(Running::new(client, results, info)),
-                    Ok(None) => return Running::push(client, &statement, parameters).await,
+                    Ok(None) => return Running::push(client, operation, &statement, parameters).await,
                     // The node runs an earlier release, or does not support SQL.
                     Err(error) if error.kind() == ErrorKind::Unimplemented => {}
                     Err(error) => return Err(error),
                 }
             }
             if follows {
-                let refused = match Running::push(client, &statement, parameters).await {
+                let refused = match Running::push(client, operation, &statement, parameters).await {
                     Err(error) if may_be_view(&error) => error,
                     started => return started,
                 };
@@ -302,14 +300,20 @@ impl Running {
                 }
             }
             parameters.refuse_unless_empty()?;
-            let rows = client.view_rows(statement.select(), statement.needs_edition).await?;
+            let rows = client.view_rows(operation, statement.select()).await?;
             let rows = rows.into_iter().map(|row| row.encode_to_vec().into()).collect();
             Running::of_page(client, SelectResponse { rows, ..SelectResponse::default() })
         })
     }
 
-    async fn push(client: &Client, statement: &Statement, parameters: &Parameters) -> Result<Self> {
-        let (remote, form) = Remote::create(&client.cluster, statement.clone(), parameters.clone()).await?;
+    async fn push(
+        client: &Client,
+        operation: Operation,
+        statement: &Statement,
+        parameters: &Parameters,
+    ) -> Result<Self> {
+        let (remote, form) =
+            Remote::create(&client.cluster, operation, statement.clone(), parameters.clone()).await?;
         let mut running = match form {
             Form::Hidden(calls, columns) => {
                 let info = Arc::new(ResultInfo::new(columns));

@@ -5,7 +5,6 @@ mod delivery;
 mod execute;
 mod handle;
 mod outcome;
-mod parameters;
 mod remote;
 mod rows;
 mod statement;
@@ -19,6 +18,5 @@ pub use conversion::{
 pub use delivery::{QueryDelivery, plain_json, rows_json};
 pub use execute::{Executed, StatementOptions};
 pub use handle::{PushQuery, rows_of, typed_rows_of};
-pub use parameters::{IntoParameters, Parameters};
 pub use rows::Rows;
 pub use unread_error::UnreadError;

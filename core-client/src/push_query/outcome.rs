@@ -1,11 +1,12 @@
 //! [`Client::execute`]: gives every finite statement the same kind of result.
 
 use super::execute::{Defaults, RECORD_ID, decode_row, page_of, warning_in};
-use super::{IntoParameters, Parameters, PushQuery, Rows, handle::Streams};
+use super::{PushQuery, Rows, handle::Streams};
 use crate::{
     client::Client,
     cluster::BoundCall,
     error::{Error, ErrorKind, Result},
+    parameters::{IntoParameters, Parameters},
     warning::warn,
 };
 use hstreamdb_proto::{

@@ -1,7 +1,7 @@
 //! [`Client::query`] and the [`Rows`] that it returns.
 
 use super::handle::{PushQuery, Streams};
-use super::parameters::Parameters;
+use crate::parameters::Parameters;
 use crate::{
     admin::Row,
     client::Client,

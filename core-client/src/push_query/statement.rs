@@ -12,8 +12,6 @@ use hstreamdb_proto::parse::sql::{StatementKind, Token, code, sets_option, witho
 pub(super) struct Statement {
     select: String,
     emits_changes: bool,
-    /// Whether only a node that applies the client's edition may start it.
-    pub needs_edition: bool,
 }
 
 impl Statement {
@@ -53,7 +51,7 @@ impl Statement {
             select.truncate(select.trim_end().len());
             select.push(';');
         }
-        Ok(Statement { select, emits_changes: emit.is_some(), needs_edition: false })
+        Ok(Statement { select, emits_changes: emit.is_some() })
     }
 
     /// Whether the user's text has `EMIT CHANGES`.

@@ -254,6 +254,8 @@ impl ReaderBuilder {
 
     /// Opens the reader, and resolves [`Offset::Latest`] and end times to fixed positions.
     ///
+    /// With the client option `retry_open`, it retries for `max_outage_ms` while no server is available.
+    ///
     /// # Errors
     /// `NotFound` if opening looks up a stream or shard that does not exist; otherwise [`Reader::next_batch`]
     /// reports it. `InvalidArgument` for a record id or position of other shards, for a single-shard reader
@@ -264,10 +266,11 @@ impl ReaderBuilder {
 
     fn opening(self) -> BoundCall<'static, Result<Reader>> {
         let cluster = self.client.cluster.clone();
-        cluster.on_client_runtime(self.open_inner())
+        cluster
+            .on_client_runtime(async move { opening::open(&self.client, || self.clone().open_once()).await })
     }
 
-    async fn open_inner(self) -> Result<Reader> {
+    async fn open_once(self) -> Result<Reader> {
         for offset in [self.from.offset(), self.until].into_iter().flatten() {
             offset.check()?;
         }

@@ -77,13 +77,13 @@ impl Connections {
     /// Handles a failed call, so that the next call looks up the node again.
     pub async fn lost(&self, shard: u64, connection: &Arc<ReadConnection>, error: Error) -> Step {
         self.cluster.forget_owner(&Resource::Shard(shard));
-        if error.is_transport() {
+        if error.is_transport() || error.asks_for_another_node() {
             let mut by_node = self.by_node.lock().await;
             // Another source may have replaced the connection already.
             let known = by_node.entry(connection.node.clone()).or_default();
             if let Some(at) = known.iter().position(|known| Arc::ptr_eq(known, connection)) {
                 known.remove(at);
-                self.cluster.mark_suspect(&connection.node, &error);
+                self.cluster.note_dedicated_failure(&connection.node, &error);
             }
         }
         Step::Lost(error)

@@ -11,6 +11,16 @@ use crate::retry::Operation;
 use hstreamdb_proto::api::{
     ErrorCode, GetStreamRequest, GetTailRecordIdRequest, ListShardsRequest, ReadShardStreamRequest, Shard,
 };
+use std::time::Duration;
+
+/// Opens a reader. With `retry_open`, that outlasts the same outages as reading does.
+pub(super) async fn open<T, F: Future<Output = Result<T>>>(
+    client: &Client,
+    open_once: impl Fn() -> F,
+) -> Result<T> {
+    let limit = client.cluster.settings().max_outage.unwrap_or(Duration::MAX);
+    client.cluster.open_handle("open reader", limit, None, open_once).await
+}
 
 /// Fetches the shards of a stream.
 pub(crate) async fn shards(client: &Client, stream: &str) -> Result<Vec<Shard>> {

@@ -49,7 +49,7 @@ impl PushCalls {
     /// # Errors
     /// The server's error for an invalid statement; `Unimplemented` if the cluster has nodes of an earlier
     /// release.
-    pub async fn start(&self, select: &str, parameters: &str, needs_edition: bool) -> Result<Vec<String>> {
+    pub async fn start(&self, query: Operation, select: &str, parameters: &str) -> Result<Vec<String>> {
         let select = select.to_owned();
         let parameters = parameters.to_owned();
         let request = PushQueryRequest { select, parameters, ..self.request() };
@@ -57,7 +57,7 @@ impl PushCalls {
             let call = self.call(node_client, stream::iter([request.clone()]).boxed());
             async move { call.await?.into_inner().message().await.map(Response::new) }
         };
-        let operation = Operation::repeatable("query").with_edition(needs_edition);
+        let operation = Operation { needs_edition: query.needs_edition, ..Operation::repeatable(query.name) };
         let (_, first) = self.cluster.call_contact(operation, None, Target::Any, attempt).await?;
         Ok(first.into_inner().map(|first| first.columns).unwrap_or_default())
     }

@@ -51,8 +51,8 @@ struct Call {
 /// The server's error for an invalid statement; `Unimplemented` from a node of an earlier release.
 pub(crate) async fn open(
     cluster: &Cluster,
+    operation: Operation,
     request: SelectRequest,
-    needs_edition: bool,
 ) -> Result<Option<(Reader, Arc<ResultInfo>)>> {
     let request = SelectRequest { credit: MIN_WINDOW, ..request };
     let attempt = |node_client: &NodeClient| {
@@ -66,7 +66,6 @@ pub(crate) async fn open(
             Ok(Response::new((first, Call { node_client, requests, responses })))
         }
     };
-    let operation = Operation::sql_read("query").with_edition(needs_edition);
     // Statements may hold secrets, so errors and spans do not repeat them.
     let (node, opened) = cluster.call_contact(operation, None, Target::Any, attempt).await?;
     let (first, call) = opened.into_inner();

@@ -93,6 +93,7 @@ impl RetryClass {
     pub(super) fn of(error: &Error) -> RetryClass {
         match error.kind() {
             ErrorKind::NotFound if error.message() == NO_NODES => RetryClass::Transient,
+            ErrorKind::Unauthenticated if error.is_retryable() => RetryClass::Transient,
             ErrorKind::NotFound
             | ErrorKind::InvalidArgument
             | ErrorKind::Unauthenticated

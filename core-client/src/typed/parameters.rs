@@ -2,7 +2,7 @@
 
 use crate::{
     error::{Error, ErrorKind, Result},
-    push_query::Parameters,
+    parameters::Parameters,
     record::structured::{self, Style},
 };
 use hstreamdb_proto::label::{SqlValue, typed_row};

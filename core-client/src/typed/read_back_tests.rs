@@ -3,7 +3,7 @@
 use super::{Codec, Serde, StrictSerde, interval};
 use crate::{
     allocations,
-    push_query::Parameters,
+    parameters::Parameters,
     record::{
         PayloadKind, Record,
         structured::{self, Guess},

@@ -35,4 +35,5 @@ async fn a_failure_ends_the_run_by_default() {
     let error =
         soon(consumer.run_with(RunOptions::new().until_caught_up(true), fail_once)).await.unwrap_err();
     assert!(error.message().contains("not yet"), "{error}");
+    assert!(error.to_string().ends_with("unless you set on_error"), "{error}");
 }

@@ -56,6 +56,20 @@ async fn a_failed_record_returns_after_a_growing_delay_that_the_log_announces() 
 }
 
 #[simulated_test]
+async fn the_log_names_strict_order_if_a_failed_record_is_overtaken_by_its_key() {
+    for (key, has_strict_order, is_named) in [("k", false, true), ("", false, false), ("k", true, false)] {
+        let (written, _listening) = Written::capture();
+        let queue = Queue::new(1, SubscriptionOptions::new().strict_order(has_strict_order)).await;
+        queue.client.append("s", hstreamdb::Record::raw("paid").with_key(key)).await.unwrap();
+        let mut calls = work(consumer(&queue).await, RunOptions::new());
+        drop(soon(calls.recv()).await.unwrap());
+        soon(calls.recv()).await.unwrap().succeed.send(()).unwrap();
+        let line = written.lines().into_iter().find(|line| line.contains("nacked")).unwrap();
+        assert_eq!(line.contains("unless the subscription has strict_order"), is_named, "{line}");
+    }
+}
+
+#[simulated_test]
 async fn a_pulled_record_backs_off_unless_its_nack_has_a_delay() {
     let mut queue = Queue::new(1, SubscriptionOptions::new()).await;
     queue.append(1, 1).await;

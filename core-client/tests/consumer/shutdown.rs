@@ -116,7 +116,8 @@ async fn a_service_prints_its_failures_and_finishes_its_handler_on_sigterm() {
     let expected = format!(
         "hstreamdb: subscription \"sub\": failed records wait for the ack timeout before the subscription's back-off or \
          delivery limit applies, because on_error is not set; set it to nack to apply them at once, or to skip to keep the wait\n\
-         hstreamdb: subscription \"sub\": the handler failed on record {}: no such customer (attempt 1, left unacknowledged)\n",
+         hstreamdb: subscription \"sub\": the handler failed on record {}: no such customer (attempt 1, left unacknowledged; \
+         later records of its key run first, unless the subscription has strict_order)\n",
         ids[0]
     );
     assert_eq!((output.status.code(), String::from_utf8(output.stderr).unwrap()), (Some(0), expected));

@@ -11,6 +11,7 @@ use hstream_server::{auth::Tokens, node::NodeConfig};
 use hstream_testkit::{Link, net};
 use hstreamdb_proto::{
     api,
+    error_body::ErrorBody,
     metadata::{CAPABILITIES, CLUSTER_ID},
 };
 use prost::Message;
@@ -23,6 +24,7 @@ use std::{
     task::{Context, Poll},
     time::Duration,
 };
+use tokio::sync::watch;
 use tonic::{
     body::Body,
     server::NamedService,
@@ -43,6 +45,7 @@ struct GatewayState {
     slow: HashMap<&'static str, Duration>,
     published: bool,
     known_calls_only: bool,
+    has_one_store: bool,
 }
 
 impl Script {
@@ -86,6 +89,11 @@ impl Script {
         self.0.lock().unwrap().known_calls_only = true;
     }
 
+    /// Lets the cluster id pass, because all members share one store.
+    pub fn has_one_store(&self) {
+        self.0.lock().unwrap().has_one_store = true;
+    }
+
     fn answer(&self, method: &str) -> Option<Vec<u8>> {
         let reported = self.0.lock().unwrap();
         match method {
@@ -127,6 +135,9 @@ pub struct Member {
     id: u32,
     /// The link in front of the gateway.
     pub link: Link,
+    /// The host and port that the cluster advertises, if not those of the link.
+    pub advertised: Option<(String, u16)>,
+    has_store: watch::Sender<bool>,
     calls: Arc<Mutex<HashMap<String, u64>>>,
     node: Arc<TestNode>,
 }
@@ -160,7 +171,9 @@ impl Member {
     async fn before(node: Arc<TestNode>, id: u32, script: &Script, tls: Option<ServerTlsConfig>) -> Member {
         let channel = net::channel(node.address().port());
         let calls = Arc::<Mutex<HashMap<String, u64>>>::default();
-        let gateway = Gateway { channel, script: script.clone(), calls: calls.clone() };
+        let has_store = watch::Sender::new(true);
+        let gateway =
+            Gateway { channel, script: script.clone(), calls: calls.clone(), has_store: has_store.clone() };
         let incoming = net::Listener::bind(0).unwrap();
         let link = Link::to(incoming.address());
         let mut server = Server::builder();
@@ -168,7 +181,12 @@ impl Member {
             server = server.tls_config(tls).unwrap();
         }
         tokio::spawn(server.add_service(gateway).serve_with_incoming(incoming));
-        Member { id, link, calls, node }
+        Member { id, link, advertised: None, has_store, calls, node }
+    }
+
+    /// Without its store, a member ends its streaming calls, and refuses all calls that need the store.
+    pub fn set_store(&self, has_store: bool) {
+        self.has_store.send_replace(has_store);
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -187,12 +205,8 @@ impl Member {
 
     fn wire(&self) -> api::ServerNode {
         let address = self.address();
-        api::ServerNode {
-            id: self.id,
-            host: address.ip().to_string(),
-            port: address.port().into(),
-            version: None,
-        }
+        let (host, port) = self.advertised.clone().unwrap_or((address.ip().to_string(), address.port()));
+        api::ServerNode { id: self.id, host, port: port.into(), version: None }
     }
 }
 
@@ -201,6 +215,7 @@ struct Gateway {
     channel: Channel,
     script: Script,
     calls: Arc<Mutex<HashMap<String, u64>>>,
+    has_store: watch::Sender<bool>,
 }
 
 impl NamedService for Gateway {
@@ -218,8 +233,11 @@ impl Service<http::Request<Body>> for Gateway {
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let mut gateway = self.clone();
-        // Each node has its own store and therefore its own cluster id.
-        request.headers_mut().remove(CLUSTER_ID);
+        // Otherwise each node has its own store, and therefore its own cluster id.
+        let has_one_store = gateway.script.0.lock().unwrap().has_one_store;
+        if !has_one_store {
+            request.headers_mut().remove(CLUSTER_ID);
+        }
         Box::pin(async move {
             let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
             *gateway.calls.lock().unwrap().entry(method.clone()).or_default() += 1;
@@ -230,13 +248,19 @@ impl Service<http::Request<Body>> for Gateway {
             if is_ours && gateway.script.0.lock().unwrap().known_calls_only {
                 return Ok(tonic::Status::unimplemented(method).into_http());
             }
+            let needs_store = !["DescribeCluster", "Echo"].contains(&method.as_str());
+            if needs_store && !*gateway.has_store.borrow() {
+                return Ok(no_store().into_http());
+            }
             let slow = gateway.script.0.lock().unwrap().slow.get(method.as_str()).copied();
             if let Some(by) = slow {
                 tokio::time::sleep(by).await;
             }
             std::future::poll_fn(|context| gateway.channel.poll_ready(context)).await.unwrap();
             let mut response = gateway.channel.call(request).await.unwrap().map(Body::new);
-            response.headers_mut().remove(CLUSTER_ID);
+            if !has_one_store {
+                response.headers_mut().remove(CLUSTER_ID);
+            }
             if gateway.script.0.lock().unwrap().published {
                 response.headers_mut().remove(CAPABILITIES);
             }
@@ -244,11 +268,48 @@ impl Service<http::Request<Body>> for Gateway {
             if response.headers().contains_key("grpc-status") {
                 return Ok(response);
             }
-            let Some(answer) = gateway.script.answer(&method) else { return Ok(response) };
+            let Some(answer) = gateway.script.answer(&method) else {
+                let mut has_store = gateway.has_store.subscribe();
+                let loss = Box::pin(async move {
+                    if !needs_store || has_store.wait_for(|has_store| !has_store).await.is_err() {
+                        std::future::pending::<()>().await;
+                    }
+                });
+                return Ok(response.map(|body| Body::new(UntilLoss { body, loss })));
+            };
             let (mut head, _) = response.into_parts();
             head.headers.remove("content-length");
             Ok(http::Response::from_parts(head, Body::new(Scripted::new(&answer))))
         })
+    }
+}
+
+fn no_store() -> tonic::Status {
+    let body = ErrorBody::new(api::ErrorCode::InternalError, "ServerNotAvailable", "ask another node");
+    tonic::Status::unavailable(body.to_json())
+}
+
+/// A response body that fails when its member loses the store.
+struct UntilLoss {
+    body: Body,
+    loss: BoxFuture<'static, ()>,
+}
+
+impl http_body::Body for UntilLoss {
+    type Data = Bytes;
+    type Error = tonic::Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<http_body::Frame<Bytes>, tonic::Status>>> {
+        if let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(context) {
+            return Poll::Ready(frame);
+        }
+        std::task::ready!(self.loss.as_mut().poll(context));
+        let mut trailers = http::HeaderMap::new();
+        no_store().add_header(&mut trailers).unwrap();
+        Poll::Ready(Some(Ok(http_body::Frame::trailers(trailers))))
     }
 }
 

@@ -77,7 +77,7 @@ const TUNING: Names = &[
 ];
 
 const COMPATIBILITY: Names = &[
-    (Client, &["urls", "hosts", "tls", "native", "reconnect_after_fork", "retry_first_append"]),
+    (Client, &["urls", "hosts", "tls", "native", "reconnect_after_fork", "retry_first_append", "retry_open"]),
     (Subscription, &["redeliver_on_disconnect"]),
     (Producer, &["allow_duplicates", "flush_at_exit"]),
     (Consumer, &["subscription_span_names", "redeliver_on_lease_end"]),

@@ -2,9 +2,9 @@
 
 use super::Deliveries;
 use crate::consumer::settings::Settings;
-use crate::record::RecordId;
+use crate::record::{ReceivedBatch, RecordId};
 use hstreamdb_proto::id_runs::Run;
-use std::time::Duration;
+use std::{ops::Range, time::Duration};
 
 /// The longest delay of the consumer's own back-off.
 const MAX_NACK_BACKOFF: Duration = Duration::from_secs(60);
@@ -31,6 +31,8 @@ pub(in crate::consumer) struct RetryTimes {
     pub after_nack: Option<Duration>,
     /// Without an outcome, if only the ack timeout decides.
     pub after_skip: Option<Duration>,
+    /// Whether later records with the same key run before the next delivery.
+    pub is_overtaken: bool,
 }
 
 impl Settings {
@@ -64,10 +66,16 @@ impl Deliveries {
         self.max_deliveries.is_some_and(|limit| attempts.contains(&limit))
     }
 
-    pub fn retry_times(&self, delivery_count: Option<u32>) -> RetryTimes {
+    /// Returns what follows the failure of these records.
+    pub fn retry_times(&self, batch: &ReceivedBatch, positions: Range<usize>) -> RetryTimes {
         let terms = self.terms.unwrap_or_default();
-
+        let delivery_count = batch.delivery_count();
+        let has_key = batch.content_if_decoded().is_some_and(|content| {
+            let records = content.records().get(positions).unwrap_or_default();
+            records.iter().any(|record| !content.key_of(record).is_empty())
+        });
         RetryTimes {
+            is_overtaken: has_key && !terms.has_strict_order,
             is_last_attempt: self.is_last_attempt(delivery_count),
             after_nack: match self.own_backoff() {
                 _ if !terms.kind.reports_failures() => self.ack_timeout,

@@ -318,8 +318,12 @@ impl Job<'_> {
             .shared
             .with(|deliveries| self.taken.ids().iter().any(|id| deliveries.may_ack(id, self.delivery())));
         if is_open {
-            failure.times = self.shared.with(|deliveries| deliveries.retry_times(failure.delivery_count));
+            let positions = self.taken.positions.clone();
+            failure.times =
+                self.shared.with(|deliveries| deliveries.retry_times(&self.taken.batch, positions));
         }
+        failure.stops_to_catch_up = failure.reason != FailureReason::Unreadable
+            && self.options.rule(failure.reason).stops_to_catch_up();
         let action = if is_open { self.decide(failure, next_delay) } else { FailureAction::Skip };
         self.shared.metrics.consumer_handler_failures.add(1);
         self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
@@ -327,7 +331,7 @@ impl Job<'_> {
         Some(match action {
             FailureAction::Retry(delay) => return self.wait_for_retry(failure, delay).await,
             FailureAction::Acknowledge => Outcome::End(Ending::Acknowledge),
-            FailureAction::Stop => Outcome::Stop(failure.error.clone()),
+            FailureAction::Stop => Outcome::Stop(failure.final_error()),
             FailureAction::Skip | FailureAction::Default => Outcome::End(Ending::Leave),
             FailureAction::Nack(delay) => self.release(failure, false, delay),
             FailureAction::Reject => self.release(failure, true, None),

@@ -61,7 +61,7 @@ pub struct HandlerContext {
     pub(super) positions: Range<usize>,
     pub(super) scope: HandlerScope,
     /// See [`failed_append`](super::contract::failed_append).
-    pub(super) failed_append: Option<Arc<crate::Error>>,
+    pub(super) failed_append: Option<Arc<crate::error::Error>>,
 }
 
 impl HandlerContext {

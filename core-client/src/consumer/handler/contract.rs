@@ -182,13 +182,19 @@ pub fn next_step(context: &HandlerContext, reason: FailureReason, chosen: Failur
     }
     let (terms, times) = consumer.upgrade()?.with(|deliveries| {
         let is_open = context.ids().iter().any(|id| deliveries.may_ack(id, DeliveryId::of(batch)));
-        Some((deliveries.terms().filter(|_| is_open)?, deliveries.retry_times(batch.delivery_count())))
+        Some((
+            deliveries.terms().filter(|_| is_open)?,
+            deliveries.retry_times(batch, context.positions.clone()),
+        ))
     })?;
     let is_retried =
         context.has_retry && reason != FailureReason::Invalid && signal.exceeded() != Some(Limit::Job);
     Some(match chosen {
         FailureAction::Default if is_retried => "retrying".to_owned(),
-        _ => chosen.or(context.on_error.apply(reason, context.ids().len(), terms).0).consequence(times),
+        _ => {
+            let action = chosen.or(context.on_error.apply(reason, context.ids().len(), terms).0);
+            action.consequence(times, context.on_error.stops_to_catch_up())
+        }
     })
 }
 

@@ -97,7 +97,7 @@ impl DeferredJobs {
 
     /// Acknowledges the oldest jobs as far as their appends are stored, after waiting for the first if `waits` is set.
     /// Returns the next job if its appends have failed; the caller must finish it.
-    pub async fn settle(&mut self, waits: bool) -> Option<(DeferredJob, crate::Error)> {
+    pub async fn settle(&mut self, waits: bool) -> Option<(DeferredJob, crate::error::Error)> {
         let first = self.jobs.front_mut()?;
         let mut polled = match waits {
             true => Poll::Ready(poll_fn(|task| first.poll(&self.shared, Some(task.waker()))).await),

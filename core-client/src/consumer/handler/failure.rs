@@ -6,7 +6,7 @@ use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, ErrorKind};
 use crate::named_enum::named_enum;
 use crate::record::{InvalidRecord, PayloadKind, RecordId};
-use crate::spelling::typed;
+use crate::spelling::{advice, typed};
 use std::any::Any;
 use std::error::Error as StdError;
 use std::fmt::{self, Write as _};
@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// Maximum number of causes in the description of a failure.
 const MAX_CAUSES: usize = 16;
+const OVERTAKING: &str = "; later records of its key run first[, unless the subscription has {strict_order}]";
+const CATCHING_UP: &str = "[{until_caught_up} ends the run at the first failure, unless you set {on_error}]";
 
 named_enum! {
     /// The reason why a batch or record could not be handled.
@@ -88,12 +90,13 @@ impl FailureAction {
     }
 
     /// Says what happens next to the records, and when.
-    pub(super) fn consequence(self, times: RetryTimes) -> String {
+    pub(super) fn consequence(self, times: RetryTimes, stops_to_catch_up: bool) -> String {
+        let overtaking = if times.is_overtaken { advice(OVERTAKING) } else { String::new() };
         let with_time = |outcome: &str, delay: Option<Duration>| match delay.map(|delay| delay.as_millis()) {
-            None => outcome.to_owned(),
-            Some(0) => format!("{outcome}, next delivery at once"),
-            Some(ms @ ..1000) => format!("{outcome}, next delivery in about {ms} ms"),
-            Some(ms) => format!("{outcome}, next delivery in about {} s", ms.div_ceil(1000)),
+            None => format!("{outcome}{overtaking}"),
+            Some(0) => format!("{outcome}, next delivery at once{overtaking}"),
+            Some(ms @ ..1000) => format!("{outcome}, next delivery in about {ms} ms{overtaking}"),
+            Some(ms) => format!("{outcome}, next delivery in about {} s{overtaking}", ms.div_ceil(1000)),
         };
         match self {
             FailureAction::Skip | FailureAction::Default if times.is_last_attempt => {
@@ -103,6 +106,9 @@ impl FailureAction {
                 with_time("left unacknowledged", times.after_skip)
             }
             FailureAction::Acknowledge => "acknowledged anyway".into(),
+            FailureAction::Stop if stops_to_catch_up => {
+                format!("stopping the consumer; {}", advice(CATCHING_UP))
+            }
             FailureAction::Stop => "stopping the consumer".into(),
             FailureAction::Retry(delay) => format!("retrying in {} ms", delay.as_millis()),
             FailureAction::Nack(_) if times.is_last_attempt => {
@@ -123,6 +129,8 @@ pub struct Failure {
     pub(super) tries: u32,
     pub(super) delivery_count: Option<u32>,
     pub(super) times: RetryTimes,
+    /// Whether a stop is the default of `until_caught_up`.
+    pub(super) stops_to_catch_up: bool,
     subscription: Arc<str>,
 }
 
@@ -186,8 +194,15 @@ impl Failure {
             with_causes(self.summary(), self.source().filter(|_| self.reason != FailureReason::Timeout));
         let tries = if self.tries > 1 { format!(", try {}", self.tries) } else { String::new() };
         let attempt = self.delivery_count.unwrap_or(1);
-        let text = format!("{text} (attempt {attempt}{tries}, {})", action.consequence(self.times));
+        let consequence = action.consequence(self.times, self.stops_to_catch_up);
+        let text = format!("{text} (attempt {attempt}{tries}, {consequence})");
         write_log(&self.subscription, &text, matches!(action, FailureAction::Retry(_)));
+    }
+
+    /// Returns the error of a run that this failure stops.
+    pub(super) fn final_error(&self) -> Error {
+        let error = self.error.clone();
+        if self.stops_to_catch_up { error.with_remedy_for(self.error.kind(), CATCHING_UP) } else { error }
     }
 
     /// Logs that a failure action could not be applied.
@@ -232,6 +247,7 @@ impl Failure {
             tries,
             delivery_count: None,
             times: RetryTimes::default(),
+            stops_to_catch_up: false,
             subscription: Arc::clone(&shared.subscription),
         }
     }

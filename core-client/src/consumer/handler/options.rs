@@ -421,6 +421,11 @@ pub(super) struct FailureRule {
 }
 
 impl FailureRule {
+    /// Whether the action is a stop that only `until_caught_up` has chosen.
+    pub fn stops_to_catch_up(self) -> bool {
+        !self.is_set && self.action == FailureAction::Stop
+    }
+
     /// Returns the action for `records` records, with the defaults of a job queue. Also returns the usage that a
     /// default amounts to.
     pub fn apply(

@@ -130,10 +130,11 @@ impl PolledReaderBuilder {
 
     fn opening(self) -> BoundCall<'static, Result<PolledReader>> {
         let cluster = self.client.cluster.clone();
-        cluster.on_client_runtime(self.open_inner())
+        cluster
+            .on_client_runtime(async move { opening::open(&self.client, || self.clone().open_once()).await })
     }
 
-    async fn open_inner(self) -> Result<PolledReader> {
+    async fn open_once(self) -> Result<PolledReader> {
         let from = self.start().await?;
         // Split the timeout into polls of equal length.
         let polls = self.options.timeout.as_millis().div_ceil(MAX_POLL_WAIT.as_millis()).max(1);

@@ -104,9 +104,7 @@ pub(super) async fn poll(
             .with_message(format!("no answer within {limit:?}"))
             .with_transport(true),
     };
-    if error.is_transport() {
-        cluster.mark_suspect(node, &error);
-    }
+    cluster.note_failure(node, &error);
     // The session rereads undelivered records, wherever the server-side reader is now.
     Err(error.with_node(node).with_may_have_been_applied(false))
 }

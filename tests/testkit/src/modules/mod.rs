@@ -4,9 +4,11 @@ mod source;
 
 pub use source::{Source, sources};
 
-/// Returns the names in the first column of the table in a module's documentation.
+/// Returns the names in the first column of the table in a module's documentation, or in a comment of a public crate.
 fn documented_order(text: &str) -> Vec<&str> {
-    let cells = text.lines().filter_map(|line| line.strip_prefix("//! |")?.split('|').next());
+    let cells = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("//! |").or(line.strip_prefix("// |"))?.split('|').next());
     cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect()
 }
 

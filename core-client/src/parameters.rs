@@ -94,7 +94,7 @@ impl Parameters {
     }
 
     /// Refuses the values for a server that cannot bind them.
-    pub(super) fn refuse_unless_empty(&self) -> Result<()> {
+    pub(crate) fn refuse_unless_empty(&self) -> Result<()> {
         if self.is_empty() {
             return Ok(());
         }

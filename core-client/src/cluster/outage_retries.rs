@@ -1,0 +1,77 @@
+//! Repeats the opening of a producer or a reader while no server is available.
+
+use super::Cluster;
+use crate::error::{Error, ErrorKind, Result};
+use crate::options::MAX_DURATION;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout_at};
+
+impl Cluster {
+    /// Runs `open` once or, with the option `retry_open`, for up to `limit` and until the caller's deadline.
+    ///
+    /// # Errors
+    /// As [`retry_through_outage`](Self::retry_through_outage).
+    pub(crate) async fn open_handle<T, F: Future<Output = Result<T>>>(
+        &self,
+        operation: &'static str,
+        limit: Duration,
+        max_attempts: Option<u32>,
+        open: impl Fn() -> F,
+    ) -> Result<T> {
+        if !self.settings().retry_open {
+            return open().await;
+        }
+        let own_end = Instant::now() + limit.min(MAX_DURATION);
+        let end = self.end().map_or(own_end, |end| end.min(own_end));
+        self.retry_through_outage(operation, end, max_attempts, open).await.unwrap_or_else(|| {
+            let error = Error::new(ErrorKind::Timeout, operation).with_retryable(true);
+            Err(error.with_message("no server answered in time"))
+        })
+    }
+
+    /// Repeats `open` until `end` while it fails because of an outage. Returns `None` if no attempt has ended by then.
+    ///
+    /// # Errors
+    /// The error of the last attempt, or `Closed`.
+    pub(crate) async fn retry_through_outage<T, F: Future<Output = Result<T>>>(
+        &self,
+        operation: &'static str,
+        end: Instant,
+        max_attempts: Option<u32>,
+        open: impl Fn() -> F,
+    ) -> Option<Result<T>> {
+        let started = Instant::now();
+        let mut delays = self.retry_policy().unlimited().backoff(|| self.random_unit());
+        let mut tries = 0_u32;
+        let mut cause = None;
+        while let Ok(opened) = timeout_at(end, open()).await {
+            let error = match opened {
+                Err(error) if is_outage(&error) => error,
+                opened => return Some(opened),
+            };
+            tries = tries.saturating_add(error.tries());
+            // An attempt that the deadline has cut short does not show the cause.
+            if cause.is_none() || error.kind() != ErrorKind::Timeout {
+                cause = Some(error);
+            }
+            let delay = delays.next().unwrap_or_default();
+            if max_attempts.is_some_and(|most| tries >= most) || Instant::now() + delay >= end {
+                break;
+            }
+            tokio::select! {
+                () = self.closed() => return Some(Err(self.closed_error(operation))),
+                () = sleep(delay) => {}
+            }
+        }
+        cause.map(|error| Err(error.with_tries(tries, started.elapsed())))
+    }
+}
+
+fn is_outage(error: &Error) -> bool {
+    match error.kind() {
+        ErrorKind::Timeout => true,
+        // The second is a failure of the token provider.
+        ErrorKind::Unavailable | ErrorKind::Unauthenticated => error.is_retryable(),
+        _ => false,
+    }
+}
