@@ -156,7 +156,7 @@ test('batches, iterators, readers and both kinds of handler have validated value
   await consumer.run((batch) => (check(batch), consumer.stop()), { onError: 'stop' })
 })
 
-test('closing the client waits for its own appends, up to the timeout', async () => {
+test('appends on the client keep their order, and its close waits for them up to the timeout', async () => {
   await queue('direct')
   const { open, codec } = gate()
   const [patient, hasty] = await Promise.all([connect(server.url), connect(server.url)])
@@ -167,7 +167,7 @@ test('closing the client waits for its own appends, up to the timeout', async ()
   await nextTurn()
   open()
   await Promise.all([closed, ...appended])
-  assert.deepEqual((await numbersOf('direct')).sort(), [0, 1])
+  assert.deepEqual(await numbersOf('direct'), [0, 1])
 })
 
 test("an exception of zod's asynchronous code is no unhandled rejection", async () => {

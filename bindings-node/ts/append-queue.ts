@@ -15,11 +15,13 @@ const MAX_RECORDS = 250_000
 /** The queues that have calls. */
 const busy = new Set<AppendQueue>()
 
-/** What a queue needs of its producer, or of a call of `client.append`. */
+/** What a queue needs of its producer, or of its client. */
 export interface QueueOwner {
   stream: string
   /** Identifies the client whose `close` waits for the queue. */
-  keepAlive?: KeepAlive
+  keepAlive: KeepAlive
+  /** The handle whose close ends the calls. */
+  closed: 'producer' | 'client'
   /** Called when a full queue has become empty. */
   drained?(): void
   /** Called in the turn of a call whose records are not submitted. */
@@ -112,14 +114,14 @@ export class AppendQueue {
     const begin = (left: CallOptions) => ((hasBegun = true), close(left.timeoutMs!))
     return this.run([], { timeoutMs }, begin).catch((error: unknown) => {
       if (hasBegun) throw error
-      this.abandon('producer')
+      this.#abandon()
       return close(0)
     })
   }
 
   /** Makes the waiting calls fail. */
-  abandon(closed: 'producer' | 'client'): void {
-    const message = `${this.#what}: the ${closed} was closed before the schema had checked the records`
+  #abandon(): void {
+    const message = `${this.#what}: the ${this.#owner.closed} was closed before the schema had checked the records`
     const error = new ClosedError(message, { kind: 'closed' })
     this.#abandoned += this.#records
     for (const fail of this.#calls) fail(error)
@@ -150,32 +152,33 @@ export class AppendQueue {
   }
 }
 
-/** The calls of `client.append` and `client.appendMany` with an asynchronous schema. They have no order. */
+/** Keeps the calls of `client.append` and `client.appendMany` in order, with one queue for each stream. */
 export class DirectAppends {
-  readonly #calls = new Map<AppendQueue, Promise<unknown>>()
+  readonly #keepAlive: KeepAlive
+  readonly #queues = new Map<string, AppendQueue>()
+
+  constructor(keepAlive: KeepAlive) {
+    this.#keepAlive = keepAlive
+  }
+
+  /** Whether a new call must wait for earlier ones. */
+  isBusy(stream: string): boolean {
+    return this.#queues.get(stream)?.isBusy ?? false
+  }
 
   /** Like `AppendQueue.run`. */
-  run<T>(
+  async run<T>(
     stream: string,
     records: Ready[],
     options: CallOptions,
     submit: (left: CallOptions) => Promise<T>,
   ): Promise<T> {
-    const queue = new AppendQueue({ stream })
-    const appended = queue.run(records, options, submit)
-    this.#calls.set(queue, appended)
-    return appended.finally(() => this.#calls.delete(queue))
-  }
-
-  /** Calls `close` with the time that is left when the calls have ended. At the timeout, the unchecked ones fail. */
-  async beforeClose<T>(timeoutMs: number, close: (leftMs: number) => Promise<T>): Promise<T> {
-    if (this.#calls.size === 0) return close(timeoutMs)
-    const began = performance.now()
-    await new Promise((resolve) => {
-      const forget = watchLimits('close client', { timeoutMs }, resolve)
-      void Promise.allSettled(this.#calls.values()).then(forget).then(resolve)
-    })
-    for (const queue of this.#calls.keys()) queue.abandon('client')
-    return close(Math.max(0, Math.ceil(timeoutMs - (performance.now() - began))))
+    const queue = this.#queues.get(stream) ?? new AppendQueue({ stream, keepAlive: this.#keepAlive, closed: 'client' })
+    this.#queues.set(stream, queue)
+    try {
+      return await queue.run(records, options, submit)
+    } finally {
+      if (!this.isBusy(stream)) this.#queues.delete(stream)
+    }
   }
 }

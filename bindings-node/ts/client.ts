@@ -64,7 +64,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   #stopServing: () => void
   #hasNativeValues: boolean
   #isHeard = false
-  #directAppends = new DirectAppends()
+  #directAppends: DirectAppends
 
   private constructor(
     inner: NativeClient,
@@ -77,6 +77,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     this.#hasNativeValues = inner.hasNativeValues
     this.#keepAlive = keepAlive
     this.#tracing = tracing
+    this.#directAppends = new DirectAppends(keepAlive)
     this.#stopServing = stopServing
     afterwards.register(this, stopServing)
   }
@@ -177,7 +178,8 @@ export class HStreamClient extends Calls implements AsyncDisposable {
       const write = async () => idsOf(await this.#write(stream, records, isBulk, { ...options, ...left }))
       return this.#tracing?.send(stream, records, isBulk, write) ?? write()
     }
-    if (!records.some((record) => record.pending !== undefined)) return await submit({})
+    const isQueued = this.#directAppends.isBusy(stream) || records.some((record) => record.pending !== undefined)
+    if (!isQueued) return await submit({})
     return await this.#directAppends.run(stream, records, options, submit)
   }
 
@@ -460,18 +462,18 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   /**
    * Closes the client and its producers, consumers and readers. Idempotent. The default timeout is 30 s.
    *
-   * It first waits for the appends of an asynchronous schema. Other calls in progress fail, so await them before.
+   * It first waits for all earlier appends. Other calls in progress fail, so await them before.
    *
    * Inside a handler of one of its consumers it resolves immediately, and the client closes after the handler ends.
    */
   async close(options: { timeoutMs?: number | undefined } = {}): Promise<void> {
     warnOfUnknown('close', options, ['timeoutMs'])
     const { timeoutMs = CLOSE_TIMEOUT_MS } = options
-    const close = (leftMs: number) =>
-      ask<void>(this.#keepAlive, 'close client', undefined, (to) => this.#native.close(to, leftMs))
-    const closed = AppendQueue.beforeClose(this.#keepAlive, timeoutMs, (leftMs) =>
-      this.#directAppends.beforeClose(leftMs, close),
-    )
+    const close = (leftMs: number) => {
+      Producer.submitAll(this.#keepAlive)
+      return ask<void>(this.#keepAlive, 'close client', undefined, (to) => this.#native.close(to, leftMs))
+    }
+    const closed = AppendQueue.beforeClose(this.#keepAlive, timeoutMs, close)
     const handler = callingHandler(this.#keepAlive)
     if (handler !== undefined) return handler.leave(closed.finally(this.#stopServing))
     try {

@@ -79,6 +79,8 @@ export interface ClientOptions {
   reconnectAfterFork?: boolean | undefined
   /** Compatibility. While no server is available, the client's first append to a stream retries for two minutes, as later ones do. false: it fails after `retryMaxAttempts`, unless it has a delivery timeout. Default: true in edition 2027, otherwise false. */
   retryFirstAppend?: boolean | undefined
+  /** Compatibility. While no server is available, opening a producer retries for its delivery timeout, and opening a reader for `maxOutageMs`. false: both fail after `retryMaxAttempts`. Default: false. */
+  retryOpen?: boolean | undefined
   /** Compatibility. Use TLS when only hosts are given. For url and urls, the scheme decides. */
   tls?: boolean | undefined
 }

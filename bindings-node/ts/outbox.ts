@@ -37,7 +37,7 @@ export interface BulkAttributes {
 /** Options of one appended record. */
 export interface AppendOptions extends AppendAnnotations {
   /**
-   * The partition key. It selects the shard, and records with the same key stay in order. `null` means no key. Default:
+   * The partition key. It selects the shard, and records with the same key are stored in order. `null` means no key. Default:
    * the key of a received record, otherwise none.
    */
   key?: string | null | undefined

@@ -42,6 +42,9 @@ type BulkOptions = BulkAttributes & BulkAnnotations & { sequences?: ArrayLike<nu
 
 const ignore = () => undefined
 
+/** The producers whose outbox waits for the end of this turn of the event loop. */
+const scheduled = new Set<Producer<any>>()
+
 /** The outcome of a producer's records, returned by `close`. */
 export interface CloseReport {
   /** Records stored. */
@@ -80,6 +83,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
     this.#queue = new AppendQueue({
       stream,
       keepAlive,
+      closed: 'producer',
       drained: () => this.#isFull || this.tell('drain', undefined),
       dropped: (error) => this.#drop(error),
     })
@@ -104,6 +108,17 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
       client.producer(...to, stream, text, observer),
     )
     return producer
+  }
+
+  /**
+   * Submits the outboxes of a client's producers, which the core's close cannot see.
+   *
+   * @internal
+   */
+  static submitAll(client: KeepAlive): void {
+    for (const producer of scheduled) {
+      if (producer.#keepAlive === client) producer.#handOver()
+    }
   }
 
   /**
@@ -382,9 +397,11 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   /** Submits the outbox later, so that the appends of one turn of the event loop share a native call. */
   #schedule(): void {
     this.#isScheduled = true
+    scheduled.add(this)
     countUnresolved(this.stream, 1)
     void Promise.resolve().then(() => {
       this.#isScheduled = false
+      scheduled.delete(this)
       this.#handOver()
       countUnresolved(this.stream, -1)
     })

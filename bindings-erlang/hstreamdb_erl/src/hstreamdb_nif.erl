@@ -101,7 +101,7 @@
     parse_native/2,
     stop_waiting/1,
     reply_seen/1,
-    wait_again/1,
+    wait_again/2,
     notification_handled/1,
     answer/4,
     next_log/0,
@@ -203,7 +203,7 @@
     parse_native/2,
     stop_waiting/1,
     reply_seen/1,
-    wait_again/1,
+    wait_again/2,
     notification_handled/1,
     answer/4,
     next_log/0,
@@ -520,8 +520,8 @@ stop_waiting(_Reference) -> erlang:nif_error(not_loaded).
 -spec reply_seen(reference()) -> boolean().
 reply_seen(_Reference) -> erlang:nif_error(not_loaded).
 
--spec wait_again(reference()) -> ok | delivered | failed().
-wait_again(_Reference) -> erlang:nif_error(not_loaded).
+-spec wait_again(reference(), reference()) -> ok | sending | delivered | failed().
+wait_again(_Reference, _Mark) -> erlang:nif_error(not_loaded).
 
 -spec notification_handled(reference()) -> boolean().
 notification_handled(_Listener) -> erlang:nif_error(not_loaded).

@@ -6,6 +6,8 @@
 
 %% The core limits the duration of every call. This margin only guards against a reply that a bug has lost.
 -define(SPARE_MS, 300000).
+%% A reply that is being sent and has not arrived after this time was taken by an earlier wait.
+-define(SENDING_MS, 60000).
 %% The maximum timeout of `receive'.
 -define(MAX_TIMEOUT_MS, 16#FFFFFFFF).
 %% A read without a timeout is repeated at this interval, so that the read of an exited process ends.
@@ -45,18 +47,9 @@ await(Reference, TimeoutMs) -> await(Reference, TimeoutMs, fun timed_out/0).
 
 %% @doc Like {@link await/2}. At the timeout, it returns the result of `TimedOut'.
 -spec await(reference(), timeout(), fun(() -> term())) -> term().
-await(Reference, TimeoutMs, TimedOut) ->
-    receive
-        {hstreamdb, Reference, Answer} -> Answer
-    after 0 ->
-        case hstreamdb_nif:wait_again(Reference) of
-            ok -> answer(wait(Reference, TimeoutMs), TimedOut);
-            delivered -> taken(Reference);
-            {error, _} = Error -> Error
-        end
-    end.
+await(Reference, TimeoutMs, TimedOut) -> answer(wait(Reference, TimeoutMs), TimedOut).
 
-%% The reply may have arrived just now.
+%% The reply has arrived before the wait began.
 taken(Reference) ->
     receive
         {hstreamdb, Reference, Answer} -> Answer
@@ -79,19 +72,34 @@ timed_out() -> failed(timeout, <<"no reply in time; the call may still be applie
 answer({?MODULE, timeout}, TimedOut) -> TimedOut();
 answer(Answer, _TimedOut) -> Answer.
 
+%% A `receive' for a reference from `make_ref' skips the messages that were in the mailbox before. The call's own reference
+%% comes from the NIF, and would make every call scan them.
 wait(Reference, TimeoutMs) ->
-    receive
-        {hstreamdb, Reference, Answer} -> Answer
-    after TimeoutMs ->
-        case hstreamdb_nif:stop_waiting(Reference) of
-            true ->
-                {?MODULE, timeout};
-            false ->
-                %% The reply is already being sent.
-                receive
-                    {hstreamdb, Reference, Answer} -> Answer
+    Mark = make_ref(),
+    case hstreamdb_nif:wait_again(Reference, Mark) of
+        ok ->
+            receive
+                {hstreamdb, Mark, Answer} -> Answer
+            after TimeoutMs ->
+                case hstreamdb_nif:stop_waiting(Reference) of
+                    true ->
+                        {?MODULE, timeout};
+                    false ->
+                        %% The reply is already being sent.
+                        receive
+                            {hstreamdb, Mark, Answer} -> Answer
+                        end
                 end
-        end
+            end;
+        sending ->
+            receive
+                {hstreamdb, Reference, Answer} -> Answer
+            after ?SENDING_MS -> taken(Reference)
+            end;
+        delivered ->
+            taken(Reference);
+        {error, _} = Error ->
+            Error
     end.
 
 %% @doc Builds an error in the core's format.

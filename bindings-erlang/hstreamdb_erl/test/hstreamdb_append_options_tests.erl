@@ -9,6 +9,7 @@ append_options_test_() ->
     hstreamdb_queue:suite([
         {"options are converted or refused", fun converted/1},
         {"a receipt or a timeout withdraws unsent records, and leaves no message", fun withdrawn/1},
+        {"a call does not scan the caller's mailbox", fun full_mailbox/1},
         {"a supervised named producer stores a withdrawn record when it is repeated", fun named/1}
     ]).
 
@@ -32,6 +33,26 @@ converted(Url) ->
     ],
     ?assertMatch({error, #{kind := invalid_argument}}, hstreamdb:append(Producer, "k", #{n => 4}, #{idempotence_key => a})),
     ?assertMatch([#{attributes := #{<<"a">> := <<"b">>}}, _], read(Queue, Name, 2)),
+    finish(Queue).
+
+full_mailbox(Url) ->
+    #{client := Client, name := Name} = Queue = new(Url, #{}, #{}),
+    Waiting = 100000,
+    Cost = fun(Call) ->
+        {reductions, Before} = process_info(self(), reductions),
+        {ok, _} = Call(),
+        element(2, process_info(self(), reductions)) - Before
+    end,
+    {_, Monitor} = spawn_monitor(fun() ->
+        {ok, Producer} = hstreamdb:producer(Client, Name, #{}),
+        [self() ! Number || Number <- lists:seq(1, Waiting)],
+        Calls = [fun() -> hstreamdb:append(Producer, "k", <<"a">>) end, fun() -> hstreamdb:append(Client, Name, <<"a">>) end],
+        %% A garbage collection or a very early reply makes single calls expensive.
+        exit([lists:min([Cost(Call) || _ <- lists:seq(1, 20)]) || Call <- Calls])
+    end),
+    receive
+        {'DOWN', Monitor, process, _, Costs} -> ?assertMatch([A, B] when A < Waiting div 10 andalso B < Waiting div 10, Costs)
+    end,
     finish(Queue).
 
 withdrawn(Url) ->

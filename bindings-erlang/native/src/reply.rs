@@ -9,7 +9,7 @@ use hstreamdb::{
     bindings::{CallFailures, CancelToken, PendingDelivery, Runtime, RuntimeOptions},
 };
 use parking_lot::Mutex;
-use rustler::{Encoder, Env, LocalPid, Resource, ResourceArc, Term};
+use rustler::{Encoder, Env, LocalPid, OwnedBinary, Resource, ResourceArc, Term};
 use std::{
     future::Future,
     sync::{Arc, OnceLock},
@@ -17,7 +17,7 @@ use std::{
 };
 
 mod atoms {
-    rustler::atoms! { ok, delivered, hstreamdb }
+    rustler::atoms! { ok, sending, delivered, hstreamdb }
 }
 
 /// The runtime of this VM, started by the first call.
@@ -33,16 +33,37 @@ pub fn runtime() -> Result<Arc<Runtime>> {
 
 type Build = Box<dyn for<'a> FnOnce(Env<'a>) -> Term<'a> + Send>;
 
+/// The process that gets a reply.
+struct Waiter {
+    process: LocalPid,
+    /// The encoded reference that tags the reply, if not the call's own.
+    mark: Option<OwnedBinary>,
+}
+
 /// The delivery state of a call's reply.
 enum ReplyState {
     /// This process is waiting.
-    Caller(LocalPid),
+    Caller(Waiter),
     /// No process is waiting. The reply is kept until one does.
     Kept(Option<Build>),
     /// The reply is being sent to this process.
     Sent(LocalPid),
     /// The reply has reached the mailbox.
     Delivered,
+}
+
+impl ReplyState {
+    fn caller(process: LocalPid) -> ReplyState {
+        ReplyState::Caller(Waiter { process, mark: None })
+    }
+
+    /// Returns the waiting process, to which the reply must now be sent.
+    fn begin_sending(&mut self) -> Option<Waiter> {
+        let ReplyState::Caller(Waiter { process, mark }) = self else { return None };
+        let waiter = Waiter { process: *process, mark: mark.take() };
+        *self = ReplyState::Sent(waiter.process);
+        Some(waiter)
+    }
 }
 
 /// A pending call. Erlang sees it as the reference that tags the reply.
@@ -70,7 +91,7 @@ impl Pending {
     pub fn send_to(&self, process: LocalPid) {
         let mut state = self.state.lock();
         if matches!(*state, ReplyState::Kept(None)) {
-            *state = ReplyState::Caller(process);
+            *state = ReplyState::caller(process);
         }
     }
 }
@@ -81,12 +102,12 @@ pub struct Reply(ResourceArc<Pending>);
 impl Reply {
     /// Creates a reply for the calling process, and the reference to return to it.
     pub fn new(env: Env<'_>) -> (Reply, Term<'_>) {
-        let pending = Pending::new(ReplyState::Caller(env.pid()));
+        let pending = Pending::new(ReplyState::caller(env.pid()));
         let tag = pending.encode(env);
         (Reply(pending), tag)
     }
 
-    /// Creates a reply that is kept until [`Pending::send_to`] or `wait_again/1`.
+    /// Creates a reply that is kept until [`Pending::send_to`] or `wait_again/2`.
     pub fn kept() -> Reply {
         Reply(Pending::new(ReplyState::Kept(None)))
     }
@@ -107,22 +128,15 @@ impl Reply {
         transfer: Transfer,
         build: impl for<'a> FnOnce(Env<'a>) -> Term<'a> + Send + 'static,
     ) -> bool {
-        let to = {
+        let waiter = {
             let mut state = self.0.state.lock();
-            match &mut *state {
-                ReplyState::Caller(to) => {
-                    let to = *to;
-                    *state = ReplyState::Sent(to);
-                    to
-                }
-                ReplyState::Kept(answer) => {
-                    *answer = Some(Box::new(build));
-                    return true;
-                }
-                ReplyState::Sent(_) | ReplyState::Delivered => return false,
+            if let ReplyState::Kept(answer) = &mut *state {
+                *answer = Some(Box::new(build));
+                return true;
             }
+            state.begin_sending()
         };
-        deliver(&self.0, &to, transfer, build)
+        waiter.is_some_and(|waiter| deliver(&self.0, &waiter, transfer, build))
     }
 }
 
@@ -133,24 +147,23 @@ impl Reply {
         handed: PendingDelivery,
         encode: impl for<'a> FnOnce(Env<'a>, &PendingDelivery) -> Term<'a>,
     ) {
-        let to = {
-            let mut state = self.0.state.lock();
-            // The caller has stopped waiting, so the batches are left for the next call.
-            let ReplyState::Caller(to) = *state else { return };
-            *state = ReplyState::Sent(to);
-            to
-        };
+        // If the caller has stopped waiting, the batches are left for the next call.
+        let Some(to) = self.0.state.lock().begin_sending() else { return };
         handed.deliver(|handed| deliver(&self.0, &to, Transfer::Move, |env| encode(env, handed)));
     }
 }
 
 fn deliver(
     pending: &ResourceArc<Pending>,
-    to: &LocalPid,
+    to: &Waiter,
     transfer: Transfer,
     build: impl for<'a> FnOnce(Env<'a>) -> Term<'a>,
 ) -> bool {
-    let is_there = send_by(transfer, to, |env| (atoms::hstreamdb(), pending, build(env)).encode(env));
+    let is_there = send_by(transfer, &to.process, |env| {
+        let mark = to.mark.as_ref().and_then(|mark| env.binary_to_term(mark));
+        let tag = mark.map_or_else(|| pending.encode(env), |(mark, _)| mark);
+        (atoms::hstreamdb(), tag, build(env)).encode(env)
+    });
     *pending.state.lock() = ReplyState::Delivered;
     is_there
 }
@@ -175,22 +188,20 @@ fn reply_seen(pending: ResourceArc<Pending>) -> bool {
     is_sent
 }
 
-/// Starts or resumes waiting, and sends a kept reply. Returns `delivered` if the reply was already sent.
+/// Starts or resumes waiting, and sends a kept reply. With `ok`, the reference `mark` tags the reply. With `sending`,
+/// the reply is on its way under the call's own reference, and with `delivered` it was already sent.
 #[rustler::nif]
-fn wait_again<'a>(env: Env<'a>, pending: ResourceArc<Pending>) -> Term<'a> {
-    let to = env.pid();
+fn wait_again<'a>(env: Env<'a>, pending: ResourceArc<Pending>, mark: Term<'a>) -> Term<'a> {
+    let to = Waiter { process: env.pid(), mark: Some(mark.to_binary()) };
     let kept = {
         let mut state = pending.state.lock();
-        match std::mem::replace(&mut *state, ReplyState::Caller(to)) {
-            ReplyState::Kept(Some(build)) => {
-                *state = ReplyState::Sent(to);
-                build
-            }
-            ReplyState::Kept(None) | ReplyState::Caller(_) => return atoms::ok().encode(env),
-            ReplyState::Sent(other) if other == to => {
-                *state = ReplyState::Sent(to);
+        match std::mem::replace(&mut *state, ReplyState::Sent(to.process)) {
+            ReplyState::Kept(Some(build)) => build,
+            ReplyState::Kept(None) | ReplyState::Caller(_) => {
+                *state = ReplyState::Caller(to);
                 return atoms::ok().encode(env);
             }
+            ReplyState::Sent(other) if other == to.process => return atoms::sending().encode(env),
             ReplyState::Sent(_) | ReplyState::Delivered => {
                 *state = ReplyState::Delivered;
                 return atoms::delivered().encode(env);

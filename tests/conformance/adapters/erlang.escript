@@ -68,6 +68,23 @@ run(<<"producer">>, #{<<"stream">> := Stream, <<"options">> := Options}, State) 
     keep(producer, hstreamdb:producer(client(State), Stream, Options), State);
 run(<<"append">>, #{<<"records">> := Records}, #{producer := Producer} = State) ->
     {with(hstreamdb:append_many(Producer, pairs(Records)), fun(Ids) -> #{<<"ids">> => ids(Ids)} end), State};
+run(<<"append_unawaited">>, #{<<"records">> := Records, <<"close">> := Close} = Command, State) ->
+    %% An append on the client blocks its process.
+    Start = fun
+        (Pair) when is_map_key(<<"stream">>, Command) ->
+            Appended = hstreamdb:append_many(client(State), maps:get(<<"stream">>, Command), [Pair], #{}),
+            fun() -> Appended end;
+        (Pair) ->
+            {ok, Receipt} = hstreamdb:append_async(maps:get(producer, State), [Pair]),
+            fun() -> hstreamdb:await(Receipt) end
+    end,
+    Started = lists:map(Start, pairs(Records)),
+    Close andalso (ok = hstreamdb:close(client(State), ?CLOSE_MS)),
+    Results = [Await() || Await <- Started],
+    case [Error || {error, _} = Error <- Results] of
+        [] -> {{ok, #{<<"ids">> => ids([Id || {ok, [Id]} <- Results])}}, State};
+        [Error | _] -> {Error, State}
+    end;
 run(<<"append_sequenced">>, #{<<"sequences">> := Sequences, <<"singly">> := true}, #{producer := Producer} = State) ->
     Results = [hstreamdb:append_with_sequence(Producer, N, #{n => N}, binary_to_integer(N)) || N <- Sequences],
     {{ok, #{<<"duplicates">> => [hstreamdb:is_duplicate(Id) || {ok, Id} <- Results]}}, State};

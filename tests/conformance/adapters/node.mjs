@@ -74,6 +74,12 @@ const commands = {
   },
   producer: async ({ stream, options }) => void (producer = await client.producer(stream, options)),
   append: async ({ records }) => ({ ids: (await appendMany(records)).map(String) }),
+  append_unawaited: async ({ records, stream, close }) => {
+    const [target, ...first] = stream ? [client, stream] : [producer]
+    const appends = records.map(([key, payload]) => target.append(...first, Buffer.from(payload, 'base64'), { key }))
+    const [ids] = await Promise.all([Promise.all(appends), close && client.close({ timeoutMs })])
+    return { ids: ids.map(String) }
+  },
   append_sequenced: async ({ sequences, singly }) => {
     const payloads = sequences.map((n) => ({ n }))
     const ids = singly

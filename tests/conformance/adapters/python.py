@@ -166,6 +166,15 @@ class Adapter(Workers):
     async def append(self, records):
         return {"ids": [str(id) for id in await self.append_many(records)]}
 
+    async def append_unawaited(
+        self, records: List[List[str]], close: bool, stream: Optional[str] = None
+    ) -> Dict[str, Any]:
+        target, first = (self.client, [stream]) if stream else (self.producer, [])
+        appends = [target.append(*first, base64.b64decode(payload), key) for key, payload in records]
+        if close:
+            await self.client.close(CLOSE_SECONDS)
+        return {"ids": [str(id) for id in await asyncio.gather(*appends)]}
+
     async def append_sequenced(self, sequences, singly):
         if singly:
             ids = [await self.producer.append({"n": n}, n, sequence=int(n)) for n in sequences]

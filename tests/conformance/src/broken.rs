@@ -202,5 +202,7 @@ pub const BROKEN: &[(Fault, &str)] = &[
     (Fault::ForgetAppends, "handlers: a stop that times out reports the running call"),
     // Without a cluster identity, the client cannot detect the other cluster.
     (Fault::Published, "another cluster at an announced address is left alone"),
+    (Fault::ForgetAppends, "closing a client stores the appends that were not awaited"),
+    (Fault::Reorder, "concurrent appends on the client keep their order"),
     (Fault::ForgetAppends, "closing a producer sends what it has and reports what stays open"),
 ];

@@ -138,6 +138,17 @@ pub enum Step {
     },
     /// Waits for the started append.
     Await {},
+    /// Appends each record in a call of its own, and awaits none of them until all are made.
+    AppendUnawaited {
+        /// Number of records.
+        records: usize,
+        /// Whether the calls are made on the client instead of the producer.
+        #[serde(default)]
+        on_client: bool,
+        /// Whether the client is closed right after the last call. The step then connects again.
+        #[serde(default)]
+        close: bool,
+    },
     /// Appends `records` records and closes the producer at once, without waiting for their ids.
     CloseProducer {
         /// Number of records.

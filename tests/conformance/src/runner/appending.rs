@@ -65,11 +65,30 @@ impl Run {
     }
 
     pub(super) async fn start_append(&mut self, records: Vec<(String, Vec<u8>)>) -> Result<()> {
+        self.send_records(records, json!({ "do": "append" })).await
+    }
+
+    async fn send_records(&mut self, records: Vec<(String, Vec<u8>)>, mut command: Value) -> Result<()> {
         self.appended += records.len();
-        let list: Vec<_> =
+        command["records"] =
             records.iter().map(|(key, payload)| json!([key, BASE64.encode(payload)])).collect();
         self.started = records;
-        self.adapter.send(&json!({ "do": "append", "records": list })).await
+        self.adapter.send(&command).await
+    }
+
+    pub(super) async fn append_unawaited(
+        &mut self,
+        records: Vec<(String, Vec<u8>)>,
+        on_client: bool,
+        close: bool,
+    ) -> Result<()> {
+        let mut command = json!({ "do": "append_unawaited", "close": close });
+        if on_client {
+            command["stream"] = json!(STREAM);
+        }
+        self.send_records(records, command).await?;
+        self.finish_append(false).await?;
+        if close { self.connect().await } else { Ok(()) }
     }
 
     pub(super) async fn finish_append(&mut self, unrelated: bool) -> Result<()> {

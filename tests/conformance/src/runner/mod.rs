@@ -112,6 +112,9 @@ impl Run {
                 self.start_append(records).await?;
             }
             Step::Await {} => self.finish_append(false).await?,
+            Step::AppendUnawaited { records, on_client, close } => {
+                self.append_unawaited(self.numbered(*records, 3, 0), *on_client, *close).await?;
+            }
             Step::CloseProducer { records, timeout_ms, stored } => {
                 let records = self.numbered(*records, 3, 0);
                 self.close_producer(records, timeout_ms.unwrap_or(self.within.as_secs() * 1000), *stored)

@@ -1,5 +1,9 @@
-//! The commands for idempotency keys, delivery times and withdrawal.
+//! The commands for idempotency keys, delivery times, withdrawal and concurrent appends.
 
+use crate::missing;
+use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
+use futures::{FutureExt as _, future::try_join_all};
+use hstream_testkit::HANG_TIMEOUT;
 use hstreamdb::{Client, Error, Producer, Record, RecordBatch, RecordId};
 use serde_json::{Value, json};
 use std::time::{Duration, UNIX_EPOCH};
@@ -45,4 +49,24 @@ pub async fn within(producer: &Producer, command: &Value) -> Result<Value, Error
     let mut receipt = producer.append(Record::raw("late")).await?;
     let timed_out = tokio::time::timeout(limit, &mut receipt).await.is_err();
     Ok(json!({ "timed_out": timed_out, "withdrawn": timed_out && producer.withdraw(&receipt) }))
+}
+
+pub async fn unawaited(
+    client: &Client,
+    producer: Option<&Producer>,
+    command: &Value,
+) -> Result<Vec<RecordId>, Error> {
+    let mut appends = Vec::new();
+    for given in command["records"].as_array().into_iter().flatten() {
+        let payload = BASE64.decode(given[1].as_str().unwrap_or_default()).map_err(|_| missing("payload"))?;
+        let record = Record::raw(payload).with_key(given[0].as_str().unwrap_or_default());
+        appends.push(match command["stream"].as_str() {
+            Some(stream) => client.append(stream, record).boxed(),
+            None => producer.ok_or_else(|| missing("producer"))?.append(record).await?.boxed(),
+        });
+    }
+    // A future does nothing before it is polled, and a close follows the first poll of each.
+    let appends = tokio::task::unconstrained(try_join_all(appends));
+    let close = async { if command["close"] == true { client.close(HANG_TIMEOUT).await } else { Ok(()) } };
+    Ok(tokio::try_join!(biased; appends, close)?.0)
 }

@@ -158,6 +158,10 @@ impl Adapter {
                 self.producer = Some(set_all(builder, command, ProducerBuilder::set)?.build().await?);
             }
             "append" => return self.append(command).await,
+            "append_unawaited" => {
+                let ids = appending::unawaited(&self.client()?, self.producer.as_ref(), command).await?;
+                return Ok(json!({ "ids": texts(&ids) }));
+            }
             "append_sequenced" => return self.append_sequenced(command).await,
             "append_annotated" => {
                 let producer = self.producer.as_ref().ok_or_else(|| missing("producer"))?;
