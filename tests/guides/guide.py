@@ -53,7 +53,7 @@ class Guide:
     page: str
     steps: list[Step] = field(default_factory=list)
     needs: set[str] = field(default_factory=set)
-    only: str | None = None
+    only: tuple[str, ...] = ()
     #: The command that runs the `sql` blocks.
     sql_shell: str = "hstream sql"
     #: Breaches of the conventions, each with its line. A guide that has any is not run.
@@ -111,8 +111,8 @@ def _take_comment(guide: Guide, comment: Comment, marks: set[str]) -> None:
         guide.steps.append(Step(comment.line, "stop"))
     elif comment.name == "needs" and needs <= set(_NEEDS):
         guide.needs |= needs
-    elif comment.name == "only" and comment.value in LANGUAGES:
-        guide.only = comment.value
+    elif comment.name == "only" and set(comment.value.split(", ")) <= set(LANGUAGES):
+        guide.only = tuple(comment.value.split(", "))
     elif comment.name in _MARKS or (comment.name == "not run" and comment.value):
         marks.add(comment.name)
     else:
@@ -147,7 +147,7 @@ def parse(root: Path, page: str) -> Guide:
         elif first.language in _OTHER_SPELLINGS:
             guide.faults.append((first.line, f"`{first.language}` is not run; use one of {', '.join(_RUNNABLE)}"))
         if "/guides/clients/" in f"/{page}" and first.language in LANGUAGES:
-            wanted = (guide.only,) if guide.only else LANGUAGES
+            wanted = guide.only or LANGUAGES
             if tuple(block.language for block in part) != wanted:
                 guide.faults.append((first.line, f"this group must have the blocks {', '.join(wanted)}, in order"))
         marks = set()
