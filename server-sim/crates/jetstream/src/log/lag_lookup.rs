@@ -42,6 +42,10 @@ impl Engine {
         self.measure(shard, after).await?;
         // Take both numbers under one lock, because an append changes both.
         let state = shard.live()?;
+        // Another node has read further than this one has observed. The records in between would later seem removed.
+        if lsn::seq(after) > state.known.last {
+            return Ok(None);
+        }
         let (measured, _) =
             state.lag_index.behind(after, &state.known, |point| self.is_current(shard, point));
         Ok((!measured.is_estimate)

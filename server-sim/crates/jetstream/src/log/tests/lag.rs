@@ -70,6 +70,16 @@ async fn a_new_node_measures_every_position_of_uneven_batches_exactly() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_position_that_the_node_has_not_observed_has_no_record_offset() {
+    let world = World::on(Nats::shared().unwrap()).await;
+    let log = world.node().await;
+    log.create_shards(&[spec(1)]).await.unwrap();
+    let last = log.append(1, batch("x")).await.unwrap().lsn;
+    assert_eq!(log.record_offset(1, last).await.unwrap(), Some(1));
+    assert_eq!(log.record_offset(1, lsn::lsn(lsn::seq(last) + 1, 0)).await.unwrap(), None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn frames_of_earlier_releases_are_counted_up_to_a_limit_and_then_estimated() {
     let world = World::on(Nats::shared().unwrap()).await;
     let old = world.node().await;
