@@ -13,6 +13,7 @@ import type {
   ConnectorTest,
   ConsumerInfo,
   Finding,
+  JobDetails,
   JobPage,
   Node,
   NodeStats,
@@ -346,7 +347,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
   /**
    * Returns a page of the jobs of a queue or another subscription, without using an attempt. By default, these
    * are the first 100 waiting jobs; `limit` can be up to 1,000. Pass `nextCursor` as `cursor` until a page has
-   * none, because a page can be empty before the end. `reason` selects the dead jobs with that reason.
+   * none, because a page can be empty before the end. `reason` selects the dead jobs with that reason, and
+   * `stage` one stage of the state, such as "delayed" for the scheduled jobs in a back-off.
    *
    * Rejects with `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`.
    */
@@ -357,33 +359,48 @@ export abstract class Calls extends Emitter<ClientEvents> {
       cursor?: string | undefined
       limit?: number | undefined
       reason?: string | undefined
+      stage?: string | undefined
     } & CallOptions,
   ): Promise<JobPage> {
     return this.call('list_jobs', { queue }, options)
   }
 
   /**
+   * Finds a job by the id that its append returned, also if it is dead or was retried. The result has its state,
+   * its attempts, its due time and its last error.
+   *
+   * Rejects with `NotFoundError` also if the queue has no such job, or for the id of a duplicate;
+   * `FailedPreconditionError` if the queue has too many redriven jobs or dead letters to search; `UnimplementedError`.
+   */
+  getJob(queue: string, id: RecordId | string, options?: CallOptions): Promise<JobDetails> {
+    return this.call('get_job', { queue, id }, options)
+  }
+
+  /**
    * Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has
    * received it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt
-   * continues, and no other follows.
+   * continues, and no other follows. A dead job counts as finished and stays; with `includeDead`, no redrive
+   * returns it.
    *
-   * Rejects with `NotFoundError` also if the queue has no such job; `FailedPreconditionError` if a node runs a release
-   * before 0.9, or the queue has too many cancellations; `UnimplementedError`; `OutcomeUnknownError`.
+   * Rejects with `NotFoundError` also if the queue has no such job, or for the id of a duplicate;
+   * `FailedPreconditionError` if a node runs a release before 0.9, or at a limit of the cancellations or the search;
+   * `UnimplementedError`; `OutcomeUnknownError`.
    */
   cancelJob(
     queue: string,
     id: RecordId | string,
-    options?: CallOptions,
+    options?: { includeDead?: boolean | undefined } & CallOptions,
   ): Promise<'cancelled' | 'delivered' | 'finished'> {
     return this.call('cancel_job', { queue, id }, options)
   }
 
   /**
-   * Returns one dead job to its queue, by its id in the list of dead jobs, and returns its new id. It leaves
-   * that list, and a later redrive skips it.
+   * Runs a job now that is in a back-off or dead, and returns its id. A dead job gets a new id, and a later
+   * redrive skips it.
    *
-   * Rejects with `NotFoundError` also if the queue has no such dead letter; `FailedPreconditionError` if it has been
-   * retried before, or a node runs a release before 0.9; `UnimplementedError`; `OutcomeUnknownError`.
+   * Rejects with `NotFoundError` also if the job is neither in a back-off nor dead; `FailedPreconditionError` if its
+   * dead letter has been retried before, or a node runs a release before 0.9; `UnimplementedError`;
+   * `OutcomeUnknownError`.
    */
   retryJob(queue: string, id: RecordId | string, options?: CallOptions): Promise<RecordId> {
     return this.call('retry_job', { queue, id }, options)
@@ -404,6 +421,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * also the dead-letter stream unless the call names one. A `backoffBaseMs` of 0 removes the back-off. If one
    * argument is invalid, nothing changes. `shared` and `strictOrder` change only while no consumer is attached.
    * With `backoffOnLostWorker`, a record that was running at two lost workers waits for the back-off.
+   * A `maxUnackedRecords` of 0 pauses delivery, and `resume` restores the limit from before the pause.
    *
    * Rejects with `NotFoundError` also if the dead-letter stream does not exist; `FailedPreconditionError` for another
    * sharing or order of a queue, or while there are consumers; `InvalidArgumentError` if no setting is given or one is
@@ -423,6 +441,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
       backoffOnLostWorker?: boolean | undefined
       shared?: boolean | undefined
       strictOrder?: boolean | undefined
+      resume?: boolean | undefined
     } & CallOptions,
   ): Promise<SubscriptionSettings> {
     return this.call('alter_subscription', { subscription }, options)

@@ -305,7 +305,7 @@ export interface JobInfo {
   dueMs?: number
   /** Name of the attached consumer that has it. */
   worker?: string
-  /** Why it became a dead letter. */
+  /** The error of its last failed attempt. */
   reason?: string
 }
 
@@ -315,6 +315,24 @@ export interface JobPage {
   jobs: JobInfo[]
   /** The cursor of the next page, unless the list has ended. Even an empty page can have one. */
   nextCursor?: string
+}
+
+/** The state of one job. A finished job has only its state and its id. */
+export interface JobDetails {
+  /** "finished" means that the job was acknowledged, cancelled or removed. */
+  state: 'waiting' | 'scheduled' | 'running' | 'dead' | 'finished'
+  /** Its current id, which differs for a dead or retried job. */
+  id: RecordId
+  /** Its stage, as in a list of jobs. A job in a back-off is "delayed". */
+  stage?: string
+  /** Number of attempts that have begun since its append or its last redrive. */
+  attempts?: number
+  /** Its delivery time or the end of its delay, in milliseconds since the Unix epoch. */
+  dueMs?: number
+  /** Name of the attached consumer that has it. */
+  worker?: string
+  /** The error of its last failed attempt, if the token may read its stream. */
+  reason?: string
 }
 
 /** The settings and the position of a subscription. */
@@ -424,6 +442,8 @@ export interface SubscriptionStatus {
   crashingRecord?: BlockingRecord
   /** Number of those workers. */
   lostWorkers: number
+  /** Number of open records that have failed five times, or have failed and have only one attempt left. */
+  failingRecords: number
 }
 
 /** The lag of a subscription in one shard. */

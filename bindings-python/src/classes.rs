@@ -21,6 +21,7 @@ pub const CLASSES: &[(&str, &str)] = &[
     ("QueueInfo", "QueueInfo"),
     ("JobInfo", "JobInfo"),
     ("JobPage", "JobPage"),
+    ("JobDetails", "JobDetails"),
     ("SubscriptionSettings", "SubscriptionSettings"),
     ("BlockingRecord", "BlockingRecord"),
     ("SubscriptionStatus", "SubscriptionStatus"),

@@ -91,6 +91,14 @@ pub fn argument(value: &Bound<'_, PyAny>) -> PyResult<RecordId> {
     })
 }
 
+/// Like `argument`, but also accepts the text of an id, in which applications store it.
+pub fn id_or_text(value: &Bound<'_, PyAny>) -> PyResult<RecordId> {
+    match value.cast::<pyo3::types::PyString>() {
+        Ok(text) => text.to_cow()?.parse().map_err(|error| errors::raise(value.py(), &error)),
+        Err(_) => argument(value),
+    }
+}
+
 /// Ids for the core, from any iterable of them, or from a single one.
 pub fn list_argument(ids: &Bound<'_, PyAny>) -> PyResult<Vec<RecordId>> {
     if let Some(one) = extract(ids) {

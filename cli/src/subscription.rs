@@ -276,6 +276,7 @@ pub(crate) fn status_text(status: &SubscriptionStatus) -> String {
         ("In Flight", number(status.in_flight_records)),
         ("Waiting", number(status.waiting_records)),
         ("Delayed", number(status.delayed_records)),
+        ("Failing", number(status.failing_records).filter(|_| status.failing_records > 0)),
         ("Next Due", time(status.next_due_ms)),
         ("Scheduled", number(status.scheduled_records).filter(|_| status.scheduled_records > 0)),
         ("Next Scheduled", time(status.next_scheduled_ms)),

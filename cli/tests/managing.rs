@@ -265,16 +265,18 @@ fn a_queue_is_listed_paused_and_purged_and_one_job_is_cancelled() {
     assert!(shown.contains("a\\u{1b}[2J"), "{shown}");
     let rest = run(&format!("queue jobs q --cursor {}", shown.split_whitespace().last().unwrap()));
     assert_eq!(rest["jobs"][0]["payload_preview"], "b");
-    assert_eq!(
-        run(&format!("queue cancel q {}", rest["jobs"][0]["id"].as_str().unwrap()))["outcome"],
-        "cancelled"
-    );
+    let id = rest["jobs"][0]["id"].as_str().unwrap();
+    assert!(cluster.printed(&["queue", "job", "q", id]).contains("waiting"));
+    assert_eq!(run(&format!("queue cancel q {id} --include-dead"))["outcome"], "cancelled");
+    assert_eq!(run(&format!("queue job q {id}"))["state"], "finished");
 
     run("queue pause q");
     let listed = json!({"name": "q", "is_paused": true, "workers": 0, "waiting": 2, "scheduled": 0, "running": 0,
         "dead": 0, "is_estimate": false});
     assert_eq!(run("queue list"), json!([listed]));
     run("queue resume q --max-unacked-records 5");
+    run("queue resume q");
+    run("queue pause q");
     run("queue resume q");
     assert_eq!(run("sub describe q")["max_unacked_records"], 5);
 

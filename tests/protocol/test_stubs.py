@@ -242,6 +242,7 @@ class Stubs(unittest.TestCase):
         self.assertEqual((created.dead_letter_stream, created.order_by_key), ("jobs-dead-letters", True))
         self.assertEqual(self.stub.ListJobs(jobs.ListJobsRequest(subscription_id="jobs")), jobs.ListJobsResponse())
         invalid = grpc.StatusCode.INVALID_ARGUMENT
+        self.assert_refused(self.stub.GetJob, jobs.GetJobRequest(subscription_id="jobs"), invalid, "missing")
         self.assert_refused(self.stub.CancelJob, jobs.CancelJobRequest(subscription_id="jobs"), invalid, "missing")
         self.assert_refused(self.stub.RetryJob, jobs.RetryJobRequest(subscription_id="jobs"), invalid, "missing")
         self.stub.DeleteQueue(queues.DeleteQueueRequest(name="jobs"))

@@ -52,6 +52,8 @@
     delete_queue/3,
     list_jobs/2,
     list_jobs/3,
+    get_job/3,
+    get_job/4,
     cancel_job/3,
     cancel_job/4,
     retry_job/3,
@@ -192,6 +194,7 @@
     consumer_info/0,
     finding/0,
     hold_notice/0,
+    job_details/0,
     job_info/0,
     job_page/0,
     node_info/0,
@@ -414,6 +417,26 @@
 %% <li>`text': The condition, as text for people.</li>
 %% </ul>
 
+-type job_details() :: #{
+    state := waiting | scheduled | running | dead | finished,
+    id := #record_id{},
+    stage := binary() | undefined,
+    attempts := integer() | undefined,
+    due_ms := integer() | undefined,
+    worker := binary() | undefined,
+    reason := binary() | undefined
+}.
+%% The state of one job. A finished job has only its state and its id.
+%% <ul>
+%% <li>`state': "finished" means that the job was acknowledged, cancelled or removed.</li>
+%% <li>`id': Its current id, which differs for a dead or retried job.</li>
+%% <li>`stage': Its stage, as in a list of jobs. A job in a back-off is "delayed".</li>
+%% <li>`attempts': Number of attempts that have begun since its append or its last redrive.</li>
+%% <li>`due_ms': Its delivery time or the end of its delay, in milliseconds since the Unix epoch.</li>
+%% <li>`worker': Name of the attached consumer that has it.</li>
+%% <li>`reason': The error of its last failed attempt, if the token may read its stream.</li>
+%% </ul>
+
 -type job_info() :: #{
     id := #record_id{},
     original_id := #record_id{} | undefined,
@@ -440,7 +463,7 @@
 %% <li>`appended_ms': When it was appended, retried or dead-lettered, in milliseconds since the Unix epoch.</li>
 %% <li>`due_ms': Its delivery time or the end of its delay, in milliseconds since the Unix epoch.</li>
 %% <li>`worker': Name of the attached consumer that has it.</li>
-%% <li>`reason': Why it became a dead letter.</li>
+%% <li>`reason': The error of its last failed attempt.</li>
 %% </ul>
 
 -type job_page() :: #{
@@ -938,7 +961,8 @@
     next_scheduled_ms := integer() | undefined,
     consumers_without_shard := integer(),
     crashing_record := blocking_record() | undefined,
-    lost_workers := integer()
+    lost_workers := integer(),
+    failing_records := integer()
 }.
 %% The states of the unacknowledged records of a subscription, and what holds them up.
 %% <ul>
@@ -970,6 +994,8 @@
 %% <li>`crashing_record': The unacknowledged record that was running at the most lost workers, if there were at least
 %% two.</li>
 %% <li>`lost_workers': Number of those workers.</li>
+%% <li>`failing_records': Number of open records that have failed five times, or have failed and have only one attempt
+%% left.</li>
 %% </ul>
 
 -type table_health() :: #{
@@ -1397,14 +1423,28 @@ list_jobs(Client, Queue) -> list_jobs(Client, Queue, #{}).
 
 %% @doc Returns a page of the jobs of a queue or another subscription, without using an attempt. By default, these are
 %% the first 100 waiting jobs; `limit' can be up to 1,000. Pass `next_cursor' as `cursor' until a page has none,
-%% because a page can be empty before the end. `reason' selects the dead jobs with that reason.
+%% because a page can be empty before the end. `reason' selects the dead jobs with that reason, and `stage' one stage
+%% of the state, such as "delayed" for the scheduled jobs in a back-off.
 %%
-%% Options: `state', `cursor', `limit', `reason'.
+%% Options: `state', `cursor', `limit', `reason', `stage'.
 %%
 %% Errors: `not_found'; `invalid_argument'; `unimplemented'.
 -spec list_jobs(client(), text(), options()) -> {ok, job_page()} | {error, error()}.
 list_jobs(Client, Queue, Options) ->
     manage(Client, list_jobs, [{queue, hstreamdb_term:text(Queue)}], named, Options).
+
+%% @equiv get_job(Client, Queue, Id, #{})
+-spec get_job(client(), text(), #record_id{} | binary()) -> {ok, job_details()} | {error, error()}.
+get_job(Client, Queue, Id) -> get_job(Client, Queue, Id, #{}).
+
+%% @doc Finds a job by the id that its append returned, also if it is dead or was retried. The result has its state,
+%% its attempts, its due time and its last error.
+%%
+%% Errors: `not_found' also if the queue has no such job, or for the id of a duplicate; `failed_precondition' if the
+%% queue has too many redriven jobs or dead letters to search; `unimplemented'.
+-spec get_job(client(), text(), #record_id{} | binary(), options()) -> {ok, job_details()} | {error, error()}.
+get_job(Client, Queue, Id, Options) ->
+    manage(Client, get_job, [{queue, hstreamdb_term:text(Queue)}, {id, Id}], named, Options).
 
 %% @equiv cancel_job(Client, Queue, Id, #{})
 -spec cancel_job(client(), text(), #record_id{} | binary()) ->
@@ -1413,10 +1453,13 @@ cancel_job(Client, Queue, Id) -> cancel_job(Client, Queue, Id, #{}).
 
 %% @doc Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has received
 %% it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt continues, and no other
-%% follows.
+%% follows. A dead job counts as finished and stays; with `include_dead', no redrive returns it.
 %%
-%% Errors: `not_found' also if the queue has no such job; `failed_precondition' if a node runs a release before 0.9,
-%% or the queue has too many cancellations; `unimplemented'; `outcome_unknown'.
+%% Options: `include_dead'.
+%%
+%% Errors: `not_found' also if the queue has no such job, or for the id of a duplicate; `failed_precondition' if a
+%% node runs a release before 0.9, or at a limit of the cancellations or the search; `unimplemented';
+%% `outcome_unknown'.
 -spec cancel_job(client(), text(), #record_id{} | binary(), options()) ->
     {ok, cancelled | delivered | finished} | {error, error()}.
 cancel_job(Client, Queue, Id, Options) ->
@@ -1426,11 +1469,11 @@ cancel_job(Client, Queue, Id, Options) ->
 -spec retry_job(client(), text(), #record_id{} | binary()) -> {ok, #record_id{}} | {error, error()}.
 retry_job(Client, Queue, Id) -> retry_job(Client, Queue, Id, #{}).
 
-%% @doc Returns one dead job to its queue, by its id in the list of dead jobs, and returns its new id. It leaves that
-%% list, and a later redrive skips it.
+%% @doc Runs a job now that is in a back-off or dead, and returns its id. A dead job gets a new id, and a later
+%% redrive skips it.
 %%
-%% Errors: `not_found' also if the queue has no such dead letter; `failed_precondition' if it has been retried before,
-%% or a node runs a release before 0.9; `unimplemented'; `outcome_unknown'.
+%% Errors: `not_found' also if the job is neither in a back-off nor dead; `failed_precondition' if its dead letter has
+%% been retried before, or a node runs a release before 0.9; `unimplemented'; `outcome_unknown'.
 -spec retry_job(client(), text(), #record_id{} | binary(), options()) -> {ok, #record_id{}} | {error, error()}.
 retry_job(Client, Queue, Id, Options) ->
     manage(Client, retry_job, [{queue, hstreamdb_term:text(Queue)}, {id, Id}], named, Options).
@@ -1454,11 +1497,12 @@ alter_subscription(Client, Subscription) -> alter_subscription(Client, Subscript
 %% `create_subscription', and an omitted one stays unchanged. A `max_deliveries' of 0 removes the limit, and also the
 %% dead-letter stream unless the call names one. A `backoff_base_ms' of 0 removes the back-off. If one argument is
 %% invalid, nothing changes. `shared' and `strict_order' change only while no consumer is attached. With
-%% `backoff_on_lost_worker', a record that was running at two lost workers waits for the back-off.
+%% `backoff_on_lost_worker', a record that was running at two lost workers waits for the back-off. A
+%% `max_unacked_records' of 0 pauses delivery, and `resume' restores the limit from before the pause.
 %%
 %% Options: `ack_timeout_secs', `max_unacked_records', `redeliver_on_disconnect', `max_deliveries',
 %% `dead_letter_stream', `backoff_base_ms', `backoff_max_ms', `hold_records', `backoff_on_lost_worker', `shared',
-%% `strict_order'.
+%% `strict_order', `resume'.
 %%
 %% Errors: `not_found' also if the dead-letter stream does not exist; `failed_precondition' for another sharing or
 %% order of a queue, or while there are consumers; `invalid_argument' if no setting is given or one is invalid;

@@ -413,12 +413,14 @@ class ClientCalls:
         cursor: Optional[str] = None,
         limit: Optional[int] = None,
         reason: Optional[str] = None,
+        stage: Optional[str] = None,
         timeout: Optional[Seconds] = None,
     ) -> Future[resources.JobPage]:
         """Returns a page of the jobs of a queue or another subscription, without using an attempt. By default,
         these are the first 100 waiting jobs; `limit` can be up to 1,000. Pass `next_cursor` as `cursor`
         until a page has none, because a page can be empty before the end. `reason` selects the dead jobs
-        with that reason.
+        with that reason, and `stage` one stage of the state, such as "delayed" for the scheduled jobs in a
+        back-off.
 
         `state`: `"waiting"`, `"scheduled"`, `"running"`, `"dead"`.
 
@@ -428,27 +430,54 @@ class ClientCalls:
         `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
-    def cancel_job(self, queue: str, id: Id, *, timeout: Optional[Seconds] = None) -> Future[str]:
+    def get_job(
+        self,
+        queue: str,
+        id: Union[Id, str],
+        *,
+        timeout: Optional[Seconds] = None,
+    ) -> Future[resources.JobDetails]:
+        """Finds a job by the id that its append returned, also if it is dead or was retried. The result has
+        its state, its attempts, its due time and its last error.
+
+        Result: `JobDetails`.
+
+        Raises `NotFoundError` also if the queue has no such job, or for the id of a duplicate;
+        `FailedPreconditionError` if the queue has too many redriven jobs or dead letters to search;
+        `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def cancel_job(
+        self,
+        queue: str,
+        id: Union[Id, str],
+        *,
+        include_dead: Optional[bool] = None,
+        timeout: Optional[Seconds] = None,
+    ) -> Future[str]:
         """Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has
         received it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt
-        continues, and no other follows.
+        continues, and no other follows. A dead job counts as finished and stays; with `include_dead`, no
+        redrive returns it.
 
         Result: `str`.
 
-        Raises `NotFoundError` also if the queue has no such job; `FailedPreconditionError` if a node runs a
-        release before 0.9, or the queue has too many cancellations; `UnimplementedError`;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError` also if the queue has no such job, or for the id of a duplicate;
+        `FailedPreconditionError` if a node runs a release before 0.9, or at a limit of the cancellations or
+        the search; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
         """
 
-    def retry_job(self, queue: str, id: Id, *, timeout: Optional[Seconds] = None) -> Future[RecordId]:
-        """Returns one dead job to its queue, by its id in the list of dead jobs, and returns its new id. It
-        leaves that list, and a later redrive skips it.
+    def retry_job(self, queue: str, id: Union[Id, str], *, timeout: Optional[Seconds] = None) -> Future[RecordId]:
+        """Runs a job now that is in a back-off or dead, and returns its id. A dead job gets a new id, and a
+        later redrive skips it.
 
         Result: `RecordId`.
 
-        Raises `NotFoundError` also if the queue has no such dead letter; `FailedPreconditionError` if it
-        has been retried before, or a node runs a release before 0.9; `UnimplementedError`;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError` also if the job is neither in a back-off nor dead; `FailedPreconditionError`
+        if its dead letter has been retried before, or a node runs a release before 0.9;
+        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
         """
 
     def get_subscription(
@@ -480,6 +509,7 @@ class ClientCalls:
         backoff_on_lost_worker: Optional[bool] = None,
         shared: Optional[bool] = None,
         strict_order: Optional[bool] = None,
+        resume: Optional[bool] = None,
         timeout: Optional[Seconds] = None,
     ) -> Future[resources.SubscriptionSettings]:
         """Changes the settings of a subscription, also while consumers run. The arguments are the options of
@@ -487,7 +517,8 @@ class ClientCalls:
         limit, and also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes
         the back-off. If one argument is invalid, nothing changes. `shared` and `strict_order` change only
         while no consumer is attached. With `backoff_on_lost_worker`, a record that was running at two lost
-        workers waits for the back-off.
+        workers waits for the back-off. A `max_unacked_records` of 0 pauses delivery, and `resume` restores
+        the limit from before the pause.
 
         Result: `SubscriptionSettings`.
 
@@ -1625,12 +1656,14 @@ class SyncClientCalls:
         cursor: Optional[str] = None,
         limit: Optional[int] = None,
         reason: Optional[str] = None,
+        stage: Optional[str] = None,
         timeout: Optional[Seconds] = None,
     ) -> resources.JobPage:
         """Returns a page of the jobs of a queue or another subscription, without using an attempt. By default,
         these are the first 100 waiting jobs; `limit` can be up to 1,000. Pass `next_cursor` as `cursor`
         until a page has none, because a page can be empty before the end. `reason` selects the dead jobs
-        with that reason.
+        with that reason, and `stage` one stage of the state, such as "delayed" for the scheduled jobs in a
+        back-off.
 
         `state`: `"waiting"`, `"scheduled"`, `"running"`, `"dead"`.
 
@@ -1640,27 +1673,48 @@ class SyncClientCalls:
         `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
-    def cancel_job(self, queue: str, id: Id, *, timeout: Optional[Seconds] = None) -> str:
+    def get_job(self, queue: str, id: Union[Id, str], *, timeout: Optional[Seconds] = None) -> resources.JobDetails:
+        """Finds a job by the id that its append returned, also if it is dead or was retried. The result has
+        its state, its attempts, its due time and its last error.
+
+        Result: `JobDetails`.
+
+        Raises `NotFoundError` also if the queue has no such job, or for the id of a duplicate;
+        `FailedPreconditionError` if the queue has too many redriven jobs or dead letters to search;
+        `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        """
+
+    def cancel_job(
+        self,
+        queue: str,
+        id: Union[Id, str],
+        *,
+        include_dead: Optional[bool] = None,
+        timeout: Optional[Seconds] = None,
+    ) -> str:
         """Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has
         received it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt
-        continues, and no other follows.
+        continues, and no other follows. A dead job counts as finished and stays; with `include_dead`, no
+        redrive returns it.
 
         Result: `str`.
 
-        Raises `NotFoundError` also if the queue has no such job; `FailedPreconditionError` if a node runs a
-        release before 0.9, or the queue has too many cancellations; `UnimplementedError`;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError` also if the queue has no such job, or for the id of a duplicate;
+        `FailedPreconditionError` if a node runs a release before 0.9, or at a limit of the cancellations or
+        the search; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+        `TimeoutError` or `ClosedError`.
         """
 
-    def retry_job(self, queue: str, id: Id, *, timeout: Optional[Seconds] = None) -> RecordId:
-        """Returns one dead job to its queue, by its id in the list of dead jobs, and returns its new id. It
-        leaves that list, and a later redrive skips it.
+    def retry_job(self, queue: str, id: Union[Id, str], *, timeout: Optional[Seconds] = None) -> RecordId:
+        """Runs a job now that is in a back-off or dead, and returns its id. A dead job gets a new id, and a
+        later redrive skips it.
 
         Result: `RecordId`.
 
-        Raises `NotFoundError` also if the queue has no such dead letter; `FailedPreconditionError` if it
-        has been retried before, or a node runs a release before 0.9; `UnimplementedError`;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `NotFoundError` also if the job is neither in a back-off nor dead; `FailedPreconditionError`
+        if its dead letter has been retried before, or a node runs a release before 0.9;
+        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+        or `ClosedError`.
         """
 
     def get_subscription(
@@ -1692,6 +1746,7 @@ class SyncClientCalls:
         backoff_on_lost_worker: Optional[bool] = None,
         shared: Optional[bool] = None,
         strict_order: Optional[bool] = None,
+        resume: Optional[bool] = None,
         timeout: Optional[Seconds] = None,
     ) -> resources.SubscriptionSettings:
         """Changes the settings of a subscription, also while consumers run. The arguments are the options of
@@ -1699,7 +1754,8 @@ class SyncClientCalls:
         limit, and also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes
         the back-off. If one argument is invalid, nothing changes. `shared` and `strict_order` change only
         while no consumer is attached. With `backoff_on_lost_worker`, a record that was running at two lost
-        workers waits for the back-off.
+        workers waits for the back-off. A `max_unacked_records` of 0 pauses delivery, and `resume` restores
+        the limit from before the pause.
 
         Result: `SubscriptionSettings`.
 

@@ -442,7 +442,7 @@ class JobInfo(NamedTuple):
     due_ms: Optional[int]
     #: Name of the attached consumer that has it.
     worker: Optional[str]
-    #: Why it became a dead letter.
+    #: The error of its last failed attempt.
     reason: Optional[str]
 
 
@@ -453,6 +453,26 @@ class JobPage(NamedTuple):
     jobs: List[JobInfo]
     #: The cursor of the next page, unless the list has ended. Even an empty page can have one.
     next_cursor: Optional[str]
+
+
+class JobDetails(NamedTuple):
+    """The state of one job. A finished job has only its state and its id."""
+
+    #: "finished" means that the job was acknowledged, cancelled or removed. One of `"waiting"`, `"scheduled"`,
+    #: `"running"`, `"dead"`, `"finished"`.
+    state: str
+    #: Its current id, which differs for a dead or retried job.
+    id: RecordId
+    #: Its stage, as in a list of jobs. A job in a back-off is "delayed".
+    stage: Optional[str]
+    #: Number of attempts that have begun since its append or its last redrive.
+    attempts: Optional[int]
+    #: Its delivery time or the end of its delay, in milliseconds since the Unix epoch.
+    due_ms: Optional[int]
+    #: Name of the attached consumer that has it.
+    worker: Optional[str]
+    #: The error of its last failed attempt, if the token may read its stream.
+    reason: Optional[str]
 
 
 class _SubscriptionSettings(NamedTuple):
@@ -569,6 +589,8 @@ class SubscriptionStatus(_SubscriptionStatus):
     crashing_record: Optional[BlockingRecord] = None
     #: Number of those workers.
     lost_workers: int = 0
+    #: Number of open records that have failed five times, or have failed and have only one attempt left.
+    failing_records: int = 0
 
     def __new__(
         cls,
@@ -595,6 +617,7 @@ class SubscriptionStatus(_SubscriptionStatus):
         consumers_without_shard: int = 0,
         crashing_record: Optional[BlockingRecord] = None,
         lost_workers: int = 0,
+        failing_records: int = 0,
     ) -> "SubscriptionStatus":
         result = super().__new__(
             cls,
@@ -622,6 +645,7 @@ class SubscriptionStatus(_SubscriptionStatus):
         result.consumers_without_shard = consumers_without_shard
         result.crashing_record = crashing_record
         result.lost_workers = lost_workers
+        result.failing_records = failing_records
         return result
 
     def __repr__(self) -> str:
@@ -939,6 +963,7 @@ __all__ = [
     "ConsumerInfo",
     "Finding",
     "HoldNotice",
+    "JobDetails",
     "JobInfo",
     "JobPage",
     "Node",

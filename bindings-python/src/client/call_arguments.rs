@@ -54,7 +54,7 @@ forms! {
     /// a `timedelta` before now.
     Offset => offset;
     /// A record id, or its text.
-    RecordId => |id| record_id::argument(id).map(Value::RecordId);
+    RecordId => |id| record_id::id_or_text(id).map(Value::RecordId);
     /// Any iterable of record ids, or a single one.
     RecordIds => |ids| record_id::list_argument(ids).map(Value::from);
     /// Time spans, in seconds or as `timedelta`.

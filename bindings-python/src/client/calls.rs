@@ -525,7 +525,8 @@ impl ClientBase {
     /// Returns a page of the jobs of a queue or another subscription, without using an attempt. By default,
     /// these are the first 100 waiting jobs; `limit` can be up to 1,000. Pass `next_cursor` as `cursor`
     /// until a page has none, because a page can be empty before the end. `reason` selects the dead jobs
-    /// with that reason.
+    /// with that reason, and `stage` one stage of the state, such as "delayed" for the scheduled jobs in a
+    /// back-off.
     ///
     /// `state`: `"waiting"`, `"scheduled"`, `"running"`, `"dead"`.
     ///
@@ -533,7 +534,7 @@ impl ClientBase {
     ///
     /// Raises `NotFoundError`; `InvalidArgumentError`; `UnimplementedError`; or, like every call,
     /// `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (queue, *, state = None, cursor = None, limit = None, reason = None, timeout = None))]
+    #[pyo3(signature = (queue, *, state = None, cursor = None, limit = None, reason = None, stage = None, timeout = None))]
     fn list_jobs<'py>(
         &self,
         py: Python<'py>,
@@ -542,40 +543,64 @@ impl ClientBase {
         cursor: Option<String>,
         limit: Option<&Bound<'py, PyAny>>,
         reason: Option<String>,
+        stage: Option<String>,
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let limit = integer("limit", limit)?;
-        self.call(py, "list_jobs", timeout, named_values![queue, state, cursor, limit, reason])
+        self.call(py, "list_jobs", timeout, named_values![queue, state, cursor, limit, reason, stage])
     }
 
-    /// Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has
-    /// received it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt
-    /// continues, and no other follows.
+    /// Finds a job by the id that its append returned, also if it is dead or was retried. The result has
+    /// its state, its attempts, its due time and its last error.
     ///
-    /// Result: `str`.
+    /// Result: `JobDetails`.
     ///
-    /// Raises `NotFoundError` also if the queue has no such job; `FailedPreconditionError` if a node runs a
-    /// release before 0.9, or the queue has too many cancellations; `UnimplementedError`;
-    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// Raises `NotFoundError` also if the queue has no such job, or for the id of a duplicate;
+    /// `FailedPreconditionError` if the queue has too many redriven jobs or dead letters to search;
+    /// `UnimplementedError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (queue, id, *, timeout = None))]
-    fn cancel_job<'py>(
+    fn get_job<'py>(
         &self,
         py: Python<'py>,
         queue: String,
         id: RecordId,
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.call(py, "cancel_job", timeout, named_values![queue, id])
+        self.call(py, "get_job", timeout, named_values![queue, id])
     }
 
-    /// Returns one dead job to its queue, by its id in the list of dead jobs, and returns its new id. It
-    /// leaves that list, and a later redrive skips it.
+    /// Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has
+    /// received it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt
+    /// continues, and no other follows. A dead job counts as finished and stays; with `include_dead`, no
+    /// redrive returns it.
+    ///
+    /// Result: `str`.
+    ///
+    /// Raises `NotFoundError` also if the queue has no such job, or for the id of a duplicate;
+    /// `FailedPreconditionError` if a node runs a release before 0.9, or at a limit of the cancellations or
+    /// the search; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
+    /// `TimeoutError` or `ClosedError`.
+    #[pyo3(signature = (queue, id, *, include_dead = None, timeout = None))]
+    fn cancel_job<'py>(
+        &self,
+        py: Python<'py>,
+        queue: String,
+        id: RecordId,
+        include_dead: Option<bool>,
+        timeout: Option<Seconds>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        self.call(py, "cancel_job", timeout, named_values![queue, id, include_dead])
+    }
+
+    /// Runs a job now that is in a back-off or dead, and returns its id. A dead job gets a new id, and a
+    /// later redrive skips it.
     ///
     /// Result: `RecordId`.
     ///
-    /// Raises `NotFoundError` also if the queue has no such dead letter; `FailedPreconditionError` if it
-    /// has been retried before, or a node runs a release before 0.9; `UnimplementedError`;
-    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// Raises `NotFoundError` also if the job is neither in a back-off nor dead; `FailedPreconditionError`
+    /// if its dead letter has been retried before, or a node runs a release before 0.9;
+    /// `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
+    /// or `ClosedError`.
     #[pyo3(signature = (queue, id, *, timeout = None))]
     fn retry_job<'py>(
         &self,
@@ -608,7 +633,8 @@ impl ClientBase {
     /// limit, and also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes
     /// the back-off. If one argument is invalid, nothing changes. `shared` and `strict_order` change only
     /// while no consumer is attached. With `backoff_on_lost_worker`, a record that was running at two lost
-    /// workers waits for the back-off.
+    /// workers waits for the back-off. A `max_unacked_records` of 0 pauses delivery, and `resume` restores
+    /// the limit from before the pause.
     ///
     /// Result: `SubscriptionSettings`.
     ///
@@ -616,7 +642,7 @@ impl ClientBase {
     /// another sharing or order of a queue, or while there are consumers; `InvalidArgumentError` if no
     /// setting is given or one is invalid; `UnimplementedError`; `OutcomeUnknownError`; or, like every
     /// call, `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (subscription, *, ack_timeout_secs = None, max_unacked_records = None, redeliver_on_disconnect = None, max_deliveries = None, dead_letter_stream = None, backoff_base_ms = None, backoff_max_ms = None, hold_records = None, backoff_on_lost_worker = None, shared = None, strict_order = None, timeout = None))]
+    #[pyo3(signature = (subscription, *, ack_timeout_secs = None, max_unacked_records = None, redeliver_on_disconnect = None, max_deliveries = None, dead_letter_stream = None, backoff_base_ms = None, backoff_max_ms = None, hold_records = None, backoff_on_lost_worker = None, shared = None, strict_order = None, resume = None, timeout = None))]
     fn alter_subscription<'py>(
         &self,
         py: Python<'py>,
@@ -632,6 +658,7 @@ impl ClientBase {
         backoff_on_lost_worker: Option<bool>,
         shared: Option<bool>,
         strict_order: Option<bool>,
+        resume: Option<bool>,
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let ack_timeout_secs = integer("ack_timeout_secs", ack_timeout_secs)?;
@@ -651,7 +678,8 @@ impl ClientBase {
             hold_records,
             backoff_on_lost_worker,
             shared,
-            strict_order
+            strict_order,
+            resume
         ];
         self.call(py, "alter_subscription", timeout, values)
     }

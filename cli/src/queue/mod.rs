@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use hstreamdb::admin::{AlterSubscriptionOptions, SubscriptionStatus};
 use hstreamdb::{Client, ErrorKind, Offset, bindings::Value};
 use hstreamdb_proto::parse::duration;
-use jobs::{JobId, Jobs};
+use jobs::{Cancel, JobId, Jobs};
 use serde_json::{Value as Json, json};
 use std::process::ExitCode;
 
@@ -41,19 +41,21 @@ pub(crate) enum Queue {
     Status(Name),
     /// List waiting, scheduled, running or dead jobs, without using an attempt
     Jobs(Jobs),
+    /// Show the state, the attempts and the last error of one job
+    Job(JobId),
     /// Cancel a job; a running attempt continues, and no other follows
-    Cancel(JobId),
-    /// Return one dead job to its queue; `subscription redrive` returns all
+    Cancel(Cancel),
+    /// Run a job now that is in a back-off or dead; `subscription redrive` returns all dead ones
     Retry(JobId),
-    /// Stop delivering jobs; workers finish those that they have
+    /// Start no further jobs; workers finish the running ones
     Pause(Name),
     /// Deliver the jobs of a paused queue again
     Resume {
         #[command(flatten)]
         queue: Name,
-        /// Maximum number of jobs that all workers have together
-        #[arg(long, value_name = "NUMBER", default_value_t = DEFAULT_WINDOW, value_parser = clap::value_parser!(u32).range(1..))]
-        max_unacked_records: u32,
+        /// Maximum number of jobs that all workers have together [default: the limit before the pause]
+        #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..))]
+        max_unacked_records: Option<u32>,
     },
     /// Discard all unfinished jobs; dead and retried jobs stay
     Purge {
@@ -123,11 +125,12 @@ impl Queue {
                 show.either(Value::from(status.clone()), || status_text(&status))
             }
             Queue::Jobs(selection) => selection.list(client, show).await,
-            Queue::Cancel(job) => jobs::cancel(client, job, show).await,
+            Queue::Job(job) => jobs::describe(client, job, show).await,
+            Queue::Cancel(cancel) => cancel.run(client, show).await,
             Queue::Retry(job) => jobs::retry(client, job, show).await,
-            Queue::Pause(Name { name }) => set_window(client, name, 0, show).await,
+            Queue::Pause(Name { name }) => pause(client, name, show).await,
             Queue::Resume { queue, max_unacked_records } => {
-                set_window(client, &queue.name, *max_unacked_records, show).await
+                resume(client, &queue.name, *max_unacked_records, show).await
             }
             Queue::Purge { queue, force } => purge(client, &queue.name, *force, show).await,
             Queue::Delete { name, force } => {
@@ -183,22 +186,34 @@ async fn list(client: &Client, prefix: Option<String>, show: Show) -> Result<Exi
     })
 }
 
-/// Pauses a queue with a window of 0, or resumes it. A queue that is not paused keeps its window.
-async fn set_window(client: &Client, name: &str, window: u32, show: Show) -> Result<ExitCode> {
-    let before = u32::try_from(client.get_subscription(name).await?.0.max_unacked_records).unwrap_or(0);
-    if (before == 0) != (window == 0) {
-        client.alter_subscription(name, AlterSubscriptionOptions::new().max_unacked_records(window)).await?;
+async fn window_of(client: &Client, name: &str) -> Result<u32> {
+    Ok(u32::try_from(client.get_subscription(name).await?.0.max_unacked_records).unwrap_or(0))
+}
+
+async fn pause(client: &Client, name: &str, show: Show) -> Result<ExitCode> {
+    let before = window_of(client, name).await?;
+    if before > 0 {
+        client.alter_subscription(name, AlterSubscriptionOptions::new().max_unacked_records(0)).await?;
     }
-    show.either(json!({ "is_paused": window == 0, "previous_max_unacked_records": before }), || {
-        match (before, window) {
-            (0 | DEFAULT_WINDOW, 0) => format!("{name} is paused."),
-            (_, 0) => format!(
-                "{name} is paused. To restore its limit, resume it with --max-unacked-records {before}."
-            ),
-            (0, _) => format!("{name} delivers again, up to {window} jobs at a time."),
-            _ => format!("{name} was not paused."),
-        }
+    show.either(json!({ "is_paused": true, "previous_max_unacked_records": before }), || match before {
+        0 | DEFAULT_WINDOW => format!("{name} is paused."),
+        _ => format!("{name} is paused. Its limit was {before} jobs at a time."),
     })
+}
+
+/// A queue that is not paused keeps its window.
+async fn resume(client: &Client, name: &str, window: Option<u32>, show: Show) -> Result<ExitCode> {
+    let before = window_of(client, name).await?;
+    let result = json!({ "is_paused": false, "previous_max_unacked_records": before });
+    if before > 0 {
+        return show.either(result, || format!("{name} was not paused."));
+    }
+    // A node before 1.0 ignores `resume`, and applies the default.
+    let change = AlterSubscriptionOptions::new()
+        .resume(window.is_none())
+        .max_unacked_records(window.unwrap_or(DEFAULT_WINDOW));
+    let after = client.alter_subscription(name, change).await?.max_unacked_records;
+    show.either(result, || format!("{name} delivers again, up to {after} jobs at a time."))
 }
 
 async fn purge(client: &Client, name: &str, force: bool, show: Show) -> Result<ExitCode> {

@@ -1,15 +1,15 @@
-//! Lists, cancels and retries single jobs.
+//! Lists, finds, cancels and retries single jobs.
 
 use crate::{
     client::Client,
     cluster::Target,
-    error::Result,
+    error::{Error, ErrorKind, Result},
     named_enum::named_enum,
     record::RecordId,
     retry::Operation,
     value::{described, words},
 };
-use hstreamdb_proto::management as wire;
+use hstreamdb_proto::management::{self as wire, jobs};
 
 named_enum! {
     /// The jobs that [`Client::list_jobs`] returns.
@@ -57,8 +57,47 @@ named_enum! {
     }
 }
 
+named_enum! {
+    /// The state of the job that [`Client::get_job`] has found.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+    #[non_exhaustive]
+    pub enum JobStatus {
+        /// Due, and not with a worker.
+        Waiting = "waiting",
+        /// Not due yet, because of a delivery time, a back-off or a delay.
+        Scheduled = "scheduled",
+        /// With a worker.
+        Running = "running",
+        /// A dead letter that a redrive would return.
+        Dead = "dead",
+        /// Acknowledged, cancelled or removed.
+        Finished = "finished",
+    }
+}
+
 words! {
     CancelOutcome: CancelOutcome::NAMES;
+    JobStatus: JobStatus::NAMES;
+}
+
+/// Options for [`Client::cancel_job_with`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[non_exhaustive]
+#[must_use]
+pub struct CancelJobOptions {
+    pub(crate) include_dead: bool,
+}
+
+impl CancelJobOptions {
+    /// Returns the options of [`Client::cancel_job`].
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Sets whether a dead job is cancelled too, so that no redrive returns it. By default, it counts as finished.
+    pub fn include_dead(self, include_dead: bool) -> Self {
+        Self { include_dead }
+    }
 }
 
 /// Options for [`Client::list_jobs`].
@@ -70,6 +109,7 @@ pub struct ListJobsOptions {
     pub(crate) cursor: Option<String>,
     pub(crate) limit: Option<u32>,
     pub(crate) reason: Option<String>,
+    pub(crate) stage: Option<String>,
 }
 
 impl ListJobsOptions {
@@ -96,6 +136,11 @@ impl ListJobsOptions {
     /// Selects the dead jobs with this reason. The empty text selects those without one.
     pub fn reason(self, reason: impl Into<String>) -> Self {
         Self { reason: Some(reason.into()), ..self }
+    }
+
+    /// Selects one [stage](JobInfo::stage) of the state, such as "delayed" for the scheduled jobs in a back-off.
+    pub fn stage(self, stage: impl Into<String>) -> Self {
+        Self { stage: Some(stage.into()), ..self }
     }
 }
 
@@ -137,8 +182,60 @@ described! {
         pub due_ms: Option<i64>,
         /// Name of the attached consumer that has it.
         pub worker: Option<String>,
-        /// Why it became a dead letter.
+        /// The error of its last failed attempt.
         pub reason: Option<String>,
+    }
+}
+
+described! {
+    /// The state of one job. A finished job has only its state and its id.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    #[non_exhaustive]
+    pub struct JobDetails {
+        /// "finished" means that the job was acknowledged, cancelled or removed.
+        pub state: JobStatus,
+        /// Its current id, which differs for a dead or retried job.
+        pub id: RecordId,
+        /// Its stage, as in a list of jobs. A job in a back-off is "delayed".
+        pub stage: Option<String>,
+        /// Number of attempts that have begun since its append or its last redrive.
+        pub attempts: Option<u32>,
+        /// Its delivery time or the end of its delay, in milliseconds since the Unix epoch.
+        pub due_ms: Option<i64>,
+        /// Name of the attached consumer that has it.
+        pub worker: Option<String>,
+        /// The error of its last failed attempt, if the token may read its stream.
+        pub reason: Option<String>,
+    }
+}
+
+fn job_details(id: RecordId, job: Option<wire::JobInfo>) -> JobDetails {
+    let Some(job) = job else {
+        let state = JobStatus::Finished;
+        return JobDetails {
+            state,
+            id,
+            stage: None,
+            attempts: None,
+            due_ms: None,
+            worker: None,
+            reason: None,
+        };
+    };
+    let state = match job.state() {
+        wire::JobState::Waiting => JobStatus::Waiting,
+        wire::JobState::Scheduled => JobStatus::Scheduled,
+        wire::JobState::Running => JobStatus::Running,
+        wire::JobState::Dead => JobStatus::Dead,
+    };
+    JobDetails {
+        state,
+        id: job.id.map_or(id, RecordId::from),
+        stage: Some(job.stage),
+        attempts: Some(job.attempts),
+        due_ms: job.due_ms,
+        worker: job.worker,
+        reason: job.reason,
     }
 }
 
@@ -164,39 +261,85 @@ impl Client {
     /// # Errors
     /// `NotFound`, `InvalidArgument` for a malformed name or option, `Unimplemented` on a server before 0.9.
     pub async fn list_jobs(&self, queue: &str, options: ListJobsOptions) -> Result<JobPage> {
-        let ListJobsOptions { state, cursor, limit, reason } = options;
+        let ListJobsOptions { state, cursor, limit, reason, stage } = options;
         let subscription_id = queue.to_owned();
         let state = state.to_wire().into();
-        let request = wire::ListJobsRequest { subscription_id, state, cursor, limit, reason };
-        let page = self
-            .manage(Operation::read("list jobs"), Some(queue), Target::Subscription(queue), request)
-            .await?;
-        Ok(JobPage { jobs: page.jobs.into_iter().map(job_info).collect(), next_cursor: page.next_cursor })
+        let request = wire::ListJobsRequest { subscription_id, state, cursor, limit, reason, stage };
+        let operation = Operation::read("list jobs");
+        let page = self.manage(operation, Some(queue), Target::Subscription(queue), request.clone()).await?;
+        let jobs = page.jobs.into_iter().filter(|job| request.has_stage_of(job));
+        Ok(JobPage { jobs: jobs.map(job_info).collect(), next_cursor: page.next_cursor })
     }
 
-    /// Cancels a job by the id that its append returned. The cancellation is durable on return.
+    /// Finds a job by the id that its append returned, also if it is dead or was retried.
     ///
     /// # Errors
-    /// - `NotFound` if the queue or the job does not exist.
-    /// - `FailedPrecondition` if a node runs a release before 0.9, or the queue has too many cancellations.
+    /// - `NotFound` if the queue or the job does not exist, or for the id of a duplicate.
+    /// - `FailedPrecondition` if the queue has too many redriven jobs or dead letters to search.
+    /// - `Unimplemented` on a server before 1.0.
+    pub async fn get_job(&self, queue: &str, id: RecordId) -> Result<JobDetails> {
+        let request = wire::GetJobRequest { subscription_id: queue.to_owned(), id: Some(id.to_wire()) };
+        let found = self
+            .manage(Operation::read("get job"), Some(queue), Target::Subscription(queue), request)
+            .await?;
+        Ok(job_details(id, found.job))
+    }
+
+    /// Cancels a job by the id that its append returned, also if it was retried. The cancellation is durable on return.
+    ///
+    /// A dead job counts as finished, although a redrive would run it. The client then logs a warning.
+    ///
+    /// # Errors
+    /// - `NotFound` if the queue or the job does not exist, or for the id of a duplicate.
+    /// - `FailedPrecondition` if a node runs a release before 0.9, or the queue has too many cancellations, or too many
+    ///   redriven jobs to search.
     /// - `Unimplemented` on a server before 0.9.
     /// - `OutcomeUnknown` if the job may have been cancelled. The call can be repeated.
     pub async fn cancel_job(&self, queue: &str, id: RecordId) -> Result<CancelOutcome> {
-        let request = wire::CancelJobRequest { subscription_id: queue.to_owned(), id: Some(id.to_wire()) };
+        self.cancel_job_with(queue, id, CancelJobOptions::new()).await
+    }
+
+    /// Like [`cancel_job`](Client::cancel_job), with options.
+    ///
+    /// # Errors
+    /// Those of [`cancel_job`](Client::cancel_job). To include dead jobs, the token must be allowed to read the
+    /// dead-letter stream, and the queue's node must run 1.0 or later.
+    pub async fn cancel_job_with(
+        &self,
+        queue: &str,
+        id: RecordId,
+        options: CancelJobOptions,
+    ) -> Result<CancelOutcome> {
+        let CancelJobOptions { include_dead } = options;
+        let request = wire::CancelJobRequest {
+            subscription_id: queue.to_owned(),
+            id: Some(id.to_wire()),
+            include_dead,
+        };
         let operation = Operation::once("cancel job");
-        Ok(match self.manage(operation, Some(queue), Target::Subscription(queue), request).await? {
+        let response = self.manage(operation, Some(queue), Target::Subscription(queue), request).await?;
+        if include_dead && response.may_have_missed_dead_job() {
+            let error = Error::new(ErrorKind::Unimplemented, operation.name).with_resource(queue);
+            return Err(error.with_message(jobs::OWNER_IGNORES_DEAD_JOBS));
+        }
+        if response.is_dead() {
+            let text = format!("cancel job {id} of {queue:?}: {}", jobs::DEAD_JOB_STAYS);
+            self.cluster.warn_once("include_dead", &text);
+        }
+        Ok(match response {
             wire::CancelJobResponse { was_finished: true, .. } => CancelOutcome::Finished,
             wire::CancelJobResponse { was_delivered: true, .. } => CancelOutcome::Delivered,
             _ => CancelOutcome::Cancelled,
         })
     }
 
-    /// Returns one dead job to its queue, by its id in the list of dead jobs. Returns the job's new id.
+    /// Runs a job now that is in a back-off or dead. Returns its id, which is new for a dead job.
     ///
     /// # Errors
-    /// - `NotFound` if the queue or the dead letter does not exist.
-    /// - `FailedPrecondition` if it has been retried or redriven before, or a node runs a release before 0.9.
-    /// - The other errors of [`redrive_subscription`](Client::redrive_subscription).
+    /// - `NotFound` if the queue does not exist, or the job is neither in a back-off nor dead.
+    /// - `FailedPrecondition` for the id of a dead letter that has been retried or redriven before, or if a node runs a
+    ///   release before 0.9.
+    /// - The other errors of [`get_job`](Client::get_job) and [`redrive_subscription`](Client::redrive_subscription).
     pub async fn retry_job(&self, queue: &str, id: RecordId) -> Result<RecordId> {
         let request = wire::RetryJobRequest { subscription_id: queue.to_owned(), id: Some(id.to_wire()) };
         let retried = self

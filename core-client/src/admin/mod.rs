@@ -45,7 +45,9 @@ pub use connector_inspection::{ConnectorTest, SourceColumn, SourceStream};
 pub(crate) use connectors::CONNECTOR_CALL_TIMEOUT;
 pub use connectors::{ConnectorInfo, ConnectorKind, ConnectorState};
 pub use findings::{Finding, StorageOwner, StoragePart, StorageUsage};
-pub use jobs::{CancelOutcome, JobInfo, JobPage, JobState, ListJobsOptions};
+pub use jobs::{
+    CancelJobOptions, CancelOutcome, JobDetails, JobInfo, JobPage, JobState, JobStatus, ListJobsOptions,
+};
 pub use lookups::ResourceKind;
 pub use policy::SubscriptionPolicy;
 pub use producer_names::ProducerName;

@@ -36,6 +36,7 @@ pub struct AlterSubscriptionOptions {
     pub(crate) backoff_on_lost_worker: Option<bool>,
     pub(crate) shared: Option<bool>,
     pub(crate) strict_order: Option<bool>,
+    pub(crate) resume: Option<bool>,
 }
 
 impl AlterSubscriptionOptions {
@@ -119,6 +120,15 @@ impl AlterSubscriptionOptions {
         self.strict_order = Some(is_strict);
         self
     }
+
+    /// Sets whether to end a pause. A maximum of 0 unacknowledged records then becomes the one from before the pause,
+    /// and any other stays.
+    ///
+    /// If the earlier maximum is unknown, [`max_unacked_records`](Self::max_unacked_records) applies, or else 10,000.
+    pub fn resume(mut self, resumes: bool) -> Self {
+        self.resume = Some(resumes);
+        self
+    }
 }
 
 described! {
@@ -168,6 +178,7 @@ impl Client {
             backoff_on_lost_worker: options.backoff_on_lost_worker,
             shared: options.shared,
             strict_order: options.strict_order,
+            resume: options.resume.unwrap_or(false),
         };
         let operation = Operation::once("alter subscription");
         let has_worker_settings =
@@ -191,6 +202,12 @@ impl Client {
             return Err(error.with_may_have_been_applied(true).with_message(
                 "a node before 0.9 has applied the settings except shared, strict_order and \
                  backoff_on_lost_worker; upgrade it",
+            ));
+        }
+        if options.resume == Some(true) && max_unacked_records == 0 {
+            let error = Error::new(ErrorKind::Unimplemented, operation.name).with_resource(id);
+            return Err(error.with_may_have_been_applied(true).with_message(
+                "a node before 1.0 has ignored resume and applied the other settings; set max_unacked_records",
             ));
         }
         let (_, policy) = SubscriptionPolicy::from_wire(policy.unwrap_or_default());

@@ -64,6 +64,8 @@ described! {
         pub crashing_record: Option<BlockingRecord>,
         /// Number of those workers.
         pub lost_workers: u32,
+        /// Number of open records that have failed five times, or have failed and have only one attempt left.
+        pub failing_records: u64 as Count,
     }
 }
 
@@ -130,6 +132,7 @@ impl Client {
             consumers_without_shard: status.consumers_without_shard,
             crashing_record: status.crashing_record.map(blocking_record),
             lost_workers: status.lost_workers,
+            failing_records: status.failing_records,
         })
     }
 }

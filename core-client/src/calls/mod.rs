@@ -15,13 +15,13 @@ pub use argument::ArgumentKind;
 
 use crate::{
     admin::{
-        AlterStreamOptions, AlterSubscriptionOptions, CancelOutcome, ClusterDescription, ClusterRates,
-        ClusterStats, ConnectorHealth, ConnectorInfo, ConnectorKind, ConnectorTest, ConsumerInfo,
-        DeleteStreamOptions, Finding, JobPage, JobState, ListJobsOptions, NodeStats, ParsedSql, ProducerName,
-        QueryInfo, QueueInfo, QueueOptions, ResourceKind, RetentionReport, Row, Schema, ShardInfo,
-        SourceStream, StartFrom, Stat, StorageUsage, StreamInfo, StreamOptions, StreamRate, StreamReplicas,
-        StreamRetention, StreamStorage, SubscriptionLag, SubscriptionOptions, SubscriptionSettings,
-        SubscriptionStatus, TrimOptions, ViewInfo,
+        AlterStreamOptions, AlterSubscriptionOptions, CancelJobOptions, CancelOutcome, ClusterDescription,
+        ClusterRates, ClusterStats, ConnectorHealth, ConnectorInfo, ConnectorKind, ConnectorTest,
+        ConsumerInfo, DeleteStreamOptions, Finding, JobDetails, JobPage, JobState, ListJobsOptions,
+        NodeStats, ParsedSql, ProducerName, QueryInfo, QueueInfo, QueueOptions, ResourceKind,
+        RetentionReport, Row, Schema, ShardInfo, SourceStream, StartFrom, Stat, StorageUsage, StreamInfo,
+        StreamOptions, StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionLag,
+        SubscriptionOptions, SubscriptionSettings, SubscriptionStatus, TrimOptions, ViewInfo,
         subscription_results::{self, SubscriptionDetails, SubscriptionInfo},
     },
     client::Client,
@@ -446,30 +446,47 @@ calls! {
 
         /// Returns a page of the jobs of a queue or another subscription, without using an attempt. By default, these
         /// are the first 100 waiting jobs; `limit` can be up to 1,000. Pass `next_cursor` as `cursor` until a page has
-        /// none, because a page can be empty before the end. `reason` selects the dead jobs with that reason.
+        /// none, because a page can be empty before the end. `reason` selects the dead jobs with that reason, and
+        /// `stage` one stage of the state, such as "delayed" for the scheduled jobs in a back-off.
         list_jobs(
-            queue: String; state: Option<JobState>, cursor: Option<String>, limit: Option<u32>, reason: Option<String>
+            queue: String;
+            state: Option<JobState>, cursor: Option<String>, limit: Option<u32>, reason: Option<String>,
+            stage: Option<String>
         ) -> JobPage,
         [NotFound, InvalidArgument, Unimplemented],
-        |client| client.list_jobs(&queue, ListJobsOptions { state: state.unwrap_or_default(), cursor, limit, reason });
+        |client| client.list_jobs(
+            &queue,
+            ListJobsOptions { state: state.unwrap_or_default(), cursor, limit, reason, stage },
+        );
+
+        /// Finds a job by the id that its append returned, also if it is dead or was retried. The result has its state,
+        /// its attempts, its due time and its last error.
+        get_job(queue: String, id: RecordId) -> JobDetails,
+        [
+            NotFound "also if the queue has no such job, or for the id of a duplicate",
+            FailedPrecondition "if the queue has too many redriven jobs or dead letters to search",
+            Unimplemented
+        ],
+        |client| client.get_job(&queue, id);
 
         /// Durably cancels a job by the id that its append returned. The result is "cancelled" if no worker has
         /// received it, "delivered" if one has, and "finished" if nothing was left to cancel. A running attempt
-        /// continues, and no other follows.
-        cancel_job(queue: String, id: RecordId) -> CancelOutcome,
+        /// continues, and no other follows. A dead job counts as finished and stays; with `include_dead`, no redrive
+        /// returns it.
+        cancel_job(queue: String, id: RecordId; include_dead: Option<bool>) -> CancelOutcome,
         [
-            NotFound "also if the queue has no such job",
-            FailedPrecondition "if a node runs a release before 0.9, or the queue has too many cancellations",
+            NotFound "also if the queue has no such job, or for the id of a duplicate",
+            FailedPrecondition "if a node runs a release before 0.9, or at a limit of the cancellations or the search",
             Unimplemented, OutcomeUnknown
         ],
-        |client| client.cancel_job(&queue, id);
+        |client| client.cancel_job_with(&queue, id, CancelJobOptions { include_dead: include_dead.unwrap_or(false) });
 
-        /// Returns one dead job to its queue, by its id in the list of dead jobs, and returns its new id. It leaves
-        /// that list, and a later redrive skips it.
+        /// Runs a job now that is in a back-off or dead, and returns its id. A dead job gets a new id, and a later
+        /// redrive skips it.
         retry_job(queue: String, id: RecordId) -> RecordId,
         [
-            NotFound "also if the queue has no such dead letter",
-            FailedPrecondition "if it has been retried before, or a node runs a release before 0.9",
+            NotFound "also if the job is neither in a back-off nor dead",
+            FailedPrecondition "if its dead letter has been retried before, or a node runs a release before 0.9",
             Unimplemented, OutcomeUnknown
         ],
         |client| client.retry_job(&queue, id);
@@ -484,12 +501,13 @@ calls! {
         /// also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes the back-off. If one
         /// argument is invalid, nothing changes. `shared` and `strict_order` change only while no consumer is attached.
         /// With `backoff_on_lost_worker`, a record that was running at two lost workers waits for the back-off.
+        /// A `max_unacked_records` of 0 pauses delivery, and `resume` restores the limit from before the pause.
         alter_subscription(
             subscription: String;
             ack_timeout_secs: Option<u32>, max_unacked_records: Option<u32>, redeliver_on_disconnect: Option<bool>,
             max_deliveries: Option<u32>, dead_letter_stream: Option<String>, backoff_base_ms: Option<u32>,
             backoff_max_ms: Option<u32>, hold_records: Option<bool>, backoff_on_lost_worker: Option<bool>,
-            shared: Option<bool>, strict_order: Option<bool>
+            shared: Option<bool>, strict_order: Option<bool>, resume: Option<bool>
         ) -> SubscriptionSettings,
         [
             NotFound "also if the dead-letter stream does not exist",
@@ -501,7 +519,7 @@ calls! {
             &subscription,
             AlterSubscriptionOptions {
                 ack_timeout_secs, max_unacked_records, redeliver_on_disconnect, max_deliveries, dead_letter_stream,
-                backoff_base_ms, backoff_max_ms, hold_records, backoff_on_lost_worker, shared, strict_order,
+                backoff_base_ms, backoff_max_ms, hold_records, backoff_on_lost_worker, shared, strict_order, resume,
             },
         );
 

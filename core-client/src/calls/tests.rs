@@ -24,6 +24,7 @@ const WITHOUT_ROW: &[&str] = &[
     "list_subscriptions_with_prefix",
     "subscription_policy",
     "describe_subscription",
+    "cancel_job_with",
     "delete_subscription_with",
     "seek_subscription_with",
     "execute_query_with",

@@ -1,11 +1,14 @@
-//! Tests of listing, cancelling and retrying single jobs.
+//! Tests of listing, finding, cancelling and retrying single jobs.
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::admin::CancelOutcome::{Cancelled, Delivered, Finished};
 use hstreamdb::admin::JobState::{self, Dead, Running, Scheduled, Waiting};
-use hstreamdb::admin::{JobInfo, ListJobsOptions};
-use hstreamdb::{Client, Consumer, ErrorKind, Offset, QueueOptions, Record, RecordId, TrimOptions};
+use hstreamdb::admin::{CancelJobOptions, JobInfo, JobStatus, ListJobsOptions};
+use hstreamdb::{
+    AlterSubscriptionOptions, Client, Consumer, ErrorKind, Offset, QueueOptions, Record, RecordId,
+    TrimOptions,
+};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -210,4 +213,113 @@ async fn a_trimmed_job_is_finished_and_invalid_requests_are_refused() {
     let newer = append(&client, "c", Duration::ZERO).await;
     assert_eq!(client.cancel_job("q", id).await.unwrap(), Finished);
     assert_eq!((ids(&client, Waiting).await, numbers(&client).await), (vec![newer], (1, 0, 0)));
+}
+
+async fn wait_for_state(client: &Client, id: RecordId, state: JobStatus) {
+    eventually(state.name(), WAIT_TIMEOUT, async || client.get_job("q", id).await.unwrap().state == state)
+        .await;
+}
+
+#[simulated_test]
+async fn a_job_is_followed_by_its_id_through_a_back_off_a_dead_letter_and_a_redrive() {
+    let (mut node, client) = queue(QueueOptions::new().max_deliveries(2)).await;
+    let later = append(&client, "later", MINUTE).await;
+    let id = append(&client, "a", Duration::ZERO).await;
+    wait_for_state(&client, id, JobStatus::Waiting).await;
+    let consumer = client.consumer("q").await.unwrap();
+    consumer.nack(&receive(&consumer, 1).await, Some(2 * MINUTE)).unwrap();
+    wait_for_state(&client, id, JobStatus::Scheduled).await;
+    let delayed = client.get_job("q", id).await.unwrap();
+    assert_eq!((delayed.stage.as_deref(), delayed.attempts), (Some("delayed"), Some(1)));
+    assert!(delayed.due_ms > client.get_job("q", later).await.unwrap().due_ms);
+    for (stage, id) in [("delayed", id), ("scheduled", later)] {
+        let page = client.list_jobs("q", ListJobsOptions::new().state(Scheduled).stage(stage)).await.unwrap();
+        assert_eq!(Vec::from_iter(page.jobs.iter().map(|job| job.id)), [id]);
+    }
+    let status = client.subscription_status("q").await.unwrap();
+    assert_eq!((status.failing_records, &*status.reasons[0]), (1, "records_failing"));
+
+    assert_eq!(client.retry_job("q", later).await.unwrap_err().kind(), ErrorKind::NotFound);
+    assert_eq!(client.retry_job("q", id).await.unwrap(), id);
+    consumer.reject(&receive(&consumer, 1).await, "bad").unwrap();
+    wait_for_state(&client, id, JobStatus::Dead).await;
+    let dead = client.get_job("q", id).await.unwrap();
+    assert_eq!((dead.attempts, dead.reason.as_deref()), (Some(2), Some("bad")));
+    assert_eq!(client.get_job("q", dead.id).await.unwrap(), dead);
+    assert_eq!(client.cancel_job("q", id).await.unwrap(), Finished);
+    consumer.stop(WAIT_TIMEOUT).await.unwrap();
+
+    assert_eq!(client.redrive_subscription("q").await.unwrap(), 1);
+    client.trim_stream_with("q", Offset::Latest, TrimOptions::new().force(true)).await.unwrap();
+    let client = restart(&mut node).await;
+    let copy = client.get_job("q", id).await.unwrap();
+    assert_eq!((copy.state, vec![copy.id]), (JobStatus::Waiting, ids(&client, Waiting).await));
+    assert_eq!(client.cancel_job("q", id).await.unwrap(), Delivered);
+    for form in [id, dead.id, copy.id] {
+        assert_eq!(client.get_job("q", form).await.unwrap().state, JobStatus::Finished);
+    }
+}
+
+#[simulated_test]
+async fn a_cancelled_dead_job_is_not_redriven_after_a_restart() {
+    let (mut node, client) = queue(QueueOptions::new()).await;
+    let all = append_many(&client, 3).await;
+    let consumer = client.consumer("q").await.unwrap();
+    consumer.reject(&receive(&consumer, 3).await, "bad").unwrap();
+    wait_for_state(&client, all[2], JobStatus::Dead).await;
+    drop(consumer);
+    let options = CancelJobOptions::new().include_dead(true);
+    assert_eq!(client.cancel_job_with("q", all[1], options).await.unwrap(), Delivered);
+    let client = restart(&mut node).await;
+    assert_eq!(client.cancel_job_with("q", all[1], options).await.unwrap(), Finished);
+    assert_eq!(client.redrive_subscription("q").await.unwrap(), 2);
+    let originals = Vec::from_iter(jobs(&client, Waiting).await.iter().filter_map(|job| job.original_id));
+    assert_eq!(originals, [all[0], all[2]]);
+}
+
+/// A crash of the server duplicates jobs as this seek does.
+#[simulated_test]
+async fn a_cancellation_ends_all_forms_of_a_job() {
+    let (_node, client) = queue(QueueOptions::new()).await;
+    let id = client.append("q", Record::raw("job")).await.unwrap();
+    for letters in 1..=2 {
+        let consumer = client.consumer("q").await.unwrap();
+        consumer.reject(&receive(&consumer, 1).await, "bad").unwrap();
+        let is_dead = async || (ids(&client, Dead).await.len() == letters).then_some(());
+        eventually("the job is dead", WAIT_TIMEOUT, is_dead).await;
+        consumer.stop(WAIT_TIMEOUT).await.unwrap();
+        client.seek_subscription("q", Offset::Earliest, true).await.unwrap();
+    }
+    let copy = client.retry_job("q", ids(&client, Dead).await[0]).await.unwrap();
+    assert_eq!(ids(&client, Waiting).await, [id, copy]);
+
+    let options = CancelJobOptions::new().include_dead(true);
+    assert_eq!(client.cancel_job_with("q", id, options).await.unwrap(), Delivered);
+    assert_eq!(client.get_job("q", id).await.unwrap().state, JobStatus::Finished);
+    assert_eq!(client.redrive_subscription("q").await.unwrap(), 0);
+}
+
+#[simulated_test]
+async fn the_id_of_a_duplicate_is_refused_with_its_cause() {
+    let (_node, client) = queue(QueueOptions::new()).await;
+    let append = async || client.append("q", Record::raw("job").with_idempotency_key("k")).await.unwrap();
+    let [_, duplicate] = [append().await, append().await];
+    let of_get = client.get_job("q", duplicate).await.unwrap_err();
+    for refusal in [of_get, client.cancel_job("q", duplicate).await.unwrap_err()] {
+        assert_eq!(refusal.kind(), ErrorKind::NotFound);
+        assert!(refusal.to_string().contains("for a duplicate"), "{refusal}");
+    }
+}
+
+#[simulated_test]
+async fn the_limit_before_a_pause_outlasts_a_second_pause_and_a_restart() {
+    let (mut node, client) = queue(QueueOptions::new()).await;
+    let change = AlterSubscriptionOptions::new;
+    for limit in [2, 0, 0] {
+        client.alter_subscription("q", change().max_unacked_records(limit)).await.unwrap();
+    }
+    let client = restart(&mut node).await;
+    for resume in [change().resume(true).max_unacked_records(7), change().resume(true)] {
+        assert_eq!(client.alter_subscription("q", resume).await.unwrap().max_unacked_records, 2);
+    }
 }

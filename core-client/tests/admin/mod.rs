@@ -6,6 +6,7 @@ mod published;
 mod backlog;
 mod connectors;
 mod every_rpc;
+mod job_histories;
 mod jobs;
 mod push_query;
 mod queries;

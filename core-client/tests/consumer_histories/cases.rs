@@ -50,6 +50,10 @@ cases! {
     batches_without_limits_grow_after_an_outage: outage_without_batch_limits(),
     crashing_job_backs_off_and_runs_apart: shared().with_killer(ms(8000), ms(2000), 5, 1, true),
     crashing_job_takes_no_long_job_with_it: shared().with_killer(ms(45_000), ms(2000), 3, 1, false),
+    short_ack_timeout_blames_only_the_crashing_job:
+        shared().with_ack_timeout(ms(4000)).with_killer(ms(24_000), ms(2000), 5, 1, false),
+    forced_stops_leave_long_jobs_concurrent: forced_deploy(),
+    pause_starts_no_prefetched_job: pause_with_a_backlog(),
     call_that_outlasts_a_stop_keeps_its_key: ordered().with_deploy(ms(12_000), 25),
     call_that_outlasts_a_stop_is_no_dead_letter: shared().with_deploy(ms(12_000), 1),
 }
@@ -187,6 +191,24 @@ fn long_job(has_backlog: bool) -> Plan {
         plan.appends = vec![(ms(50), 1); 160];
     }
     add_workers(&mut plan, 2, 1);
+    plan
+}
+
+/// The jobs start their last attempt after about 20 s.
+fn forced_deploy() -> Plan {
+    let mut plan = shared().with_forced_deploys(ms(3000), 2);
+    plan.subscription.max_deliveries = Some(3);
+    plan.target = Some(ms(42_000));
+    plan
+}
+
+fn pause_with_a_backlog() -> Plan {
+    let mut plan = shared();
+    plan.subscription.window = 12;
+    plan.add_records(12, |key| RecordPlan::new(key, ms(3000)));
+    plan.append_backlog(12, 1);
+    add_workers(&mut plan, 1, 4);
+    plan.steps.push((ms(1000), Step::Pause(ms(10_000))));
     plan
 }
 

@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
+    ops::Range,
     sync::Arc,
     time::Duration,
 };
@@ -83,6 +84,10 @@ pub enum Event {
     Trimmed {
         began: Duration,
         records: Vec<usize>,
+    },
+    /// A pause has ended. It was in effect for all of `period`.
+    Resumed {
+        period: Range<Duration>,
     },
     FaultsEnded,
     Status {

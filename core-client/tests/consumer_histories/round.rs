@@ -128,7 +128,7 @@ impl Round<'_> {
         Ok(())
     }
 
-    /// Runs the steps. Link faults and stops overlap with later steps; restarts, seeks and trims do not.
+    /// Runs the steps. Link faults and stops overlap with later steps; restarts, seeks, trims and pauses do not.
     async fn inject_faults(&self, server: &mut Server, workers: &mut Vec<Worker>) -> Result<()> {
         let (mut link_faults, mut stopping) = (JoinSet::new(), Vec::new());
         for (pause, step) in &self.plan.steps {
@@ -161,6 +161,7 @@ impl Round<'_> {
                 Step::Supervise => self.supervise(workers).await?,
                 Step::Seek(to) => self.seek(to).await?,
                 Step::Trim(before) => self.trim(before).await?,
+                Step::Pause(lasting) => self.pause(lasting).await?,
             }
         }
         link_faults.join_all().await;
@@ -179,6 +180,23 @@ impl Round<'_> {
                 assert!(workers.len() < self.plan.workers.len(), "too many workers were killed");
                 workers.push(Worker::join(workers.len(), self.plan, &self.network, self.history));
             }
+        }
+        Ok(())
+    }
+
+    async fn pause(&self, lasting: Duration) -> Result<()> {
+        // A change is not retried, so find the current owner first.
+        self.admin.list_consumers(SUBSCRIPTION).await?;
+        let change = AlterSubscriptionOptions::new;
+        self.admin.alter_subscription(SUBSCRIPTION, change().max_unacked_records(0)).await?;
+        let began = self.history.now();
+        sleep(lasting).await;
+        let period = began..self.history.now();
+        let settings = self.admin.alter_subscription(SUBSCRIPTION, change().resume(true)).await?;
+        self.history.note(Event::Resumed { period });
+        if settings.max_unacked_records != self.plan.subscription.window {
+            self.history
+                .note(Event::Unexpected(format!("the window is now {}", settings.max_unacked_records)));
         }
         Ok(())
     }

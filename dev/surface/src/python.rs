@@ -397,7 +397,7 @@ fn argument_type(argument: &ArgumentSpec) -> String {
         ArgumentKind::Word(words) => return one_of(words),
         ArgumentKind::TextList => "Sequence[str]",
         ArgumentKind::Offset => "Offset",
-        ArgumentKind::RecordId => "Id",
+        ArgumentKind::RecordId => "Union[Id, str]",
         ArgumentKind::RecordIds => "Union[Id, Iterable[Id]]",
         ArgumentKind::Seconds => "Sequence[Seconds]",
         ArgumentKind::Node => "Union[str, Node]",

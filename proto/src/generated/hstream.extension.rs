@@ -1124,6 +1124,31 @@ pub mod extensions_client {
                 .insert(GrpcMethod::new("hstream.extension.Extensions", "ListJobs"));
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
+        /// Finds one job by its id, also as a dead letter or as a copy of one. Since 1.0.
+        pub async fn get_job(
+            &mut self,
+            request: impl tonic::IntoRequest<crate::management::GetJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::GetJobResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::unary::Untyped;
+            let path = http::uri::PathAndQuery::from_static(
+                "/hstream.extension.Extensions/GetJob",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("hstream.extension.Extensions", "GetJob"));
+            crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
+        }
         /// Durably cancels one job. Since 0.9.
         pub async fn cancel_job(
             &mut self,
@@ -1149,7 +1174,7 @@ pub mod extensions_client {
                 .insert(GrpcMethod::new("hstream.extension.Extensions", "CancelJob"));
             crate::unary::response(self.inner.unary(crate::unary::request(req), path, codec).await?)
         }
-        /// Returns one dead letter to its subscription. Since 0.9.
+        /// Returns one dead letter to its subscription. Since 0.9. Since 1.0, it also ends the back-off of a job.
         pub async fn retry_job(
             &mut self,
             request: impl tonic::IntoRequest<crate::management::RetryJobRequest>,
@@ -1760,6 +1785,14 @@ pub mod extensions_server {
             tonic::Response<crate::management::ListJobsResponse>,
             tonic::Status,
         >;
+        /// Finds one job by its id, also as a dead letter or as a copy of one. Since 1.0.
+        async fn get_job(
+            &self,
+            request: tonic::Request<crate::management::GetJobRequest>,
+        ) -> std::result::Result<
+            tonic::Response<crate::management::GetJobResponse>,
+            tonic::Status,
+        >;
         /// Durably cancels one job. Since 0.9.
         async fn cancel_job(
             &self,
@@ -1768,7 +1801,7 @@ pub mod extensions_server {
             tonic::Response<crate::management::CancelJobResponse>,
             tonic::Status,
         >;
-        /// Returns one dead letter to its subscription. Since 0.9.
+        /// Returns one dead letter to its subscription. Since 0.9. Since 1.0, it also ends the back-off of a job.
         async fn retry_job(
             &self,
             request: tonic::Request<crate::management::RetryJobRequest>,
@@ -3075,6 +3108,51 @@ pub mod extensions_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListJobsSvc(inner);
+                        let codec = crate::unary::Untyped;
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(crate::unary::Handler::of(method), req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/hstream.extension.Extensions/GetJob" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetJobSvc<T: Extensions>(pub Arc<T>);
+                    impl<
+                        T: Extensions,
+                    > tonic::server::UnaryService<crate::management::GetJobRequest>
+                    for GetJobSvc<T> {
+                        type Response = crate::management::GetJobResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<crate::management::GetJobRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Extensions>::get_job(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetJobSvc(inner);
                         let codec = crate::unary::Untyped;
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -470,6 +470,10 @@ pub struct AlterSubscriptionRequest {
     pub shared: ::core::option::Option<bool>,
     #[prost(bool, optional, tag = "12")]
     pub strict_order: ::core::option::Option<bool>,
+    /// Ends a pause: a maximum of 0 becomes the one from before the pause, and any other stays. If no earlier maximum is
+    /// known, `max_unacked_records` or 10,000 applies. A node before 1.0 ignores this field.
+    #[prost(bool, tag = "13")]
+    pub resume: bool,
 }
 /// The settings of a subscription after a change.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -560,6 +564,9 @@ pub struct SubscriptionStatus {
     /// The number of those workers.
     #[prost(uint32, tag = "23")]
     pub lost_workers: u32,
+    /// Open records that have failed five times, or have failed and have only one attempt left. Since 1.0.
+    #[prost(uint64, tag = "24")]
+    pub failing_records: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BlockingRecord {
@@ -678,6 +685,9 @@ pub struct ListJobsRequest {
     /// Only dead letters with this reason. The empty text selects those without one.
     #[prost(string, optional, tag = "5")]
     pub reason: ::core::option::Option<::prost::alloc::string::String>,
+    /// Only jobs in this stage. A node before 1.0 ignores it.
+    #[prost(string, optional, tag = "6")]
+    pub stage: ::core::option::Option<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobsResponse {
@@ -719,18 +729,39 @@ pub struct JobInfo {
     /// The first 256 bytes of the name of the attached consumer that has the job.
     #[prost(string, optional, tag = "10")]
     pub worker: ::core::option::Option<::prost::alloc::string::String>,
-    /// Why it became a dead letter.
+    /// The error of its last failed attempt. Before 1.0, only a dead letter has one.
     #[prost(string, optional, tag = "11")]
     pub reason: ::core::option::Option<::prost::alloc::string::String>,
+    /// Since 1.0.
+    #[prost(enumeration = "JobState", tag = "12")]
+    pub state: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetJobRequest {
+    #[prost(string, tag = "1")]
+    pub subscription_id: ::prost::alloc::string::String,
+    /// The id that the append returned, or that of a copy or a dead letter of the job.
+    #[prost(message, optional, tag = "2")]
+    pub id: ::core::option::Option<crate::api::RecordId>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetJobResponse {
+    /// Not set if the job is finished: acknowledged, cancelled or removed.
+    #[prost(message, optional, tag = "1")]
+    pub job: ::core::option::Option<JobInfo>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelJobRequest {
     #[prost(string, tag = "1")]
     pub subscription_id: ::prost::alloc::string::String,
+    /// As in `GetJobRequest`. A node before 1.0 finds only the record with this id.
     #[prost(message, optional, tag = "2")]
     pub id: ::core::option::Option<crate::api::RecordId>,
+    /// Whether to exclude a dead job from redrives. A node before 1.0 ignores it, and does not set `is_dead`.
+    #[prost(bool, tag = "3")]
+    pub include_dead: bool,
 }
-/// If neither field is set, no worker has received the job, and none will.
+/// If no field is true, no worker has received the job, and none will.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CancelJobResponse {
     /// A worker has or had the job. A running attempt continues, and no other follows.
@@ -739,18 +770,21 @@ pub struct CancelJobResponse {
     /// Nothing was left to cancel: the job was acknowledged, dead-lettered, removed or cancelled before.
     #[prost(bool, tag = "2")]
     pub was_finished: bool,
+    /// The job counts as finished, but is a dead letter that a redrive would return. Always set since 1.0.
+    #[prost(bool, optional, tag = "3")]
+    pub is_dead: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryJobRequest {
     #[prost(string, tag = "1")]
     pub subscription_id: ::prost::alloc::string::String,
-    /// The id of the dead letter.
+    /// As in `GetJobRequest`. A node before 1.0 accepts only the id of a dead letter.
     #[prost(message, optional, tag = "2")]
     pub id: ::core::option::Option<crate::api::RecordId>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetryJobResponse {
-    /// The new id of the job.
+    /// The id under which the job runs. A dead job gets a new one.
     #[prost(message, optional, tag = "1")]
     pub id: ::core::option::Option<crate::api::RecordId>,
 }

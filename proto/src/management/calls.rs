@@ -177,6 +177,7 @@ calls_without_command! {
     ListJobs(ListJobsRequest) -> ListJobsResponse, since "0.9";
     CancelJob(CancelJobRequest) -> CancelJobResponse, since "0.9";
     RetryJob(RetryJobRequest) -> RetryJobResponse, since "0.9";
+    GetJob(GetJobRequest) -> GetJobResponse, since "1.0";
     StartScrub(StartScrubRequest) -> (), since "1.0";
     GetScrubStatus(GetScrubStatusRequest) -> ScrubStatus, since "1.0";
 }

@@ -5,6 +5,7 @@
 mod calls;
 mod chosen;
 mod command;
+pub mod jobs;
 mod messages;
 
 pub use calls::{ManagementCall, call, redrive_all};

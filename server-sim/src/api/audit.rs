@@ -72,6 +72,7 @@ unlogged! {
     management::ListFindingsRequest, management::GetStorageUsageRequest, management::GetScrubStatusRequest,
     management::ListProducerNamesRequest, management::CheckRetentionRequest, management::GetDueTimesRequest,
     management::GetConnectorHealthRequest, management::CheckConnectorsRequest, management::ListJobsRequest,
+    management::GetJobRequest,
 }
 
 // This server has no schemas.
@@ -123,6 +124,7 @@ logged! {
     management::AlterSubscriptionRequest => |call, _, _| Change::new("alter_subscription", &call.subscription_id)
         .with_some("ack_timeout", call.ack_timeout_secs)
         .with_some("max_unacked_records", call.max_unacked_records)
+        .with_some("resume", call.resume.then_some(true))
         .with_some("redeliver_on_disconnect", call.redeliver_on_disconnect)
         .with_some("max_deliveries", call.max_deliveries)
         .with_some("dead_letter_stream", call.dead_letter_stream.as_ref())
@@ -147,7 +149,8 @@ logged! {
         .with_some("offset", call.offset.map(To::SpecialOffset).and_then(seek_position));
     management::DeleteQueueRequest => |call, _, _| Change::new("delete_queue", &call.name).with("force", call.force);
     management::CancelJobRequest => |call, _, _| Change::new("cancel_job", &call.subscription_id)
-        .with_some("job", call.id.map(|id| id.to_string()));
+        .with_some("job", call.id.map(|id| id.to_string()))
+        .with_some("include_dead", call.include_dead.then_some(true));
     management::RetryJobRequest => |call, _, _| Change::new("retry_job", &call.subscription_id)
         .with_some("job", call.id.map(|id| id.to_string()));
 

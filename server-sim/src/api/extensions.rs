@@ -131,6 +131,10 @@ service! {
             let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
             management_call(node, call, jobs::list(node, request.get_ref()).await).await
         };
+        get_job(management::GetJobRequest) -> management::GetJobResponse = |node, request| {
+            let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
+            management_call(node, call, jobs::get(node, request.get_ref()).await).await
+        };
         cancel_job(management::CancelJobRequest) -> management::CancelJobResponse = |node, request| {
             let call = OwnedCall::new(Kind::Subscription, &request.get_ref().subscription_id, &request);
             management_call(node, call, jobs::cancel(node, request.get_ref()).await).await

@@ -1,4 +1,4 @@
-//! Lists, cancels and retries single jobs.
+//! Lists, finds, cancels and retries single jobs.
 //!
 //! The calls fail with `WrongServer` on any node but the subscription's owner. The caller then forwards them.
 
@@ -12,22 +12,57 @@ use hstreamdb_proto::management::{self as wire, JobState};
 /// A node without this feature would deliver a cancelled job, and redrive a retried one.
 pub(crate) const FEATURE: &str = "changes of single jobs";
 
+/// The stages of each state.
+const STAGES: [(JobState, &str); 9] = [
+    (JobState::Waiting, "waiting"),
+    (JobState::Waiting, "held_back"),
+    (JobState::Waiting, "rejected"),
+    (JobState::Scheduled, "scheduled"),
+    (JobState::Scheduled, "delayed"),
+    (JobState::Running, "sent"),
+    (JobState::Running, "started"),
+    (JobState::Running, "cancelled"),
+    (JobState::Dead, "dead"),
+];
+
 pub(crate) async fn list(node: &Access, request: &wire::ListJobsRequest) -> Result<wire::ListJobsResponse> {
     let subscriptions = checked(node, Right::Describe, &request.subscription_id)?;
     let state = JobState::try_from(request.state).map_err(|_| invalid("the state is unknown"))?;
     if request.reason.is_some() && state != JobState::Dead {
-        return Err(invalid("only dead jobs have a reason; set the state to dead"));
+        return Err(invalid("only dead jobs can be selected by their reason; set the state to dead"));
+    }
+    if let Some(stage) = &request.stage
+        && !STAGES.contains(&(state, stage))
+    {
+        return Err(invalid(&match STAGES.iter().find(|(_, name)| name == stage) {
+            Some((of, _)) => {
+                let name = format!("{of:?}").to_lowercase();
+                format!("jobs in the stage {stage} have the state {name}; set the state to {name}")
+            }
+            None => format!("the stages are {}", STAGES.map(|(_, name)| name).join(", ")),
+        }));
     }
     subscriptions.list_jobs(request, |stream| node.stream(Right::Read, stream).map(drop)).await
 }
 
-/// Needs the rights of a seek.
+pub(crate) async fn get(node: &Access, request: &wire::GetJobRequest) -> Result<wire::GetJobResponse> {
+    let id = &request.subscription_id;
+    let subscriptions = checked(node, Right::Describe, id)?;
+    let may_read = |stream: &str| node.stream(Right::Read, stream).is_ok();
+    let job = subscriptions.get_job(id, required(request.id)?, may_read).await?;
+    Ok(wire::GetJobResponse { job })
+}
+
+/// Needs the rights of a seek. To include dead jobs, the caller must also be allowed to read them.
 pub(crate) async fn cancel(
     node: &Access,
     request: &wire::CancelJobRequest,
 ) -> Result<wire::CancelJobResponse> {
     let id = &request.subscription_id;
-    checked(node, Right::Read, id)?.cancel_job(id, changeable(node, request.id)?).await
+    let subscriptions = checked(node, Right::Read, id)?;
+    let job = changeable(node, request.id)?;
+    let authorise = |dead_letters: &str| node.consuming(dead_letters).map(drop);
+    subscriptions.cancel_job(id, job, request.include_dead, authorise).await
 }
 
 /// Needs the rights of a redrive.
@@ -36,8 +71,8 @@ pub(crate) async fn retry(node: &Access, request: &wire::RetryJobRequest) -> Res
     let subscriptions = checked(node, Right::Read, id)?;
     node.subscription(Right::Write, id)?;
     let authorise = |dead_letters: &str| node.consuming(dead_letters).map(drop);
-    let copy = subscriptions.retry_job(id, changeable(node, request.id)?, authorise).await?;
-    Ok(wire::RetryJobResponse { id: Some(copy) })
+    let retried = subscriptions.retry_job(id, changeable(node, request.id)?, authorise).await?;
+    Ok(wire::RetryJobResponse { id: Some(retried) })
 }
 
 /// Returns the id of a job, if every node would respect its change.
@@ -49,6 +84,10 @@ fn changeable(node: &Access, id: Option<RecordId>) -> Result<RecordId> {
         );
         ServerError::plain(Code::FailedPrecondition, text)
     })?;
+    required(id)
+}
+
+fn required(id: Option<RecordId>) -> Result<RecordId> {
     id.ok_or_else(|| invalid("the id of the job is missing"))
 }
 

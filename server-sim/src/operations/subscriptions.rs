@@ -192,6 +192,7 @@ pub(crate) async fn alter(
     let change = SettingsChange {
         ack_timeout_secs: request.ack_timeout_secs,
         max_unacked: request.max_unacked_records,
+        resume: request.resume,
         policy: PolicyChange {
             redeliver_on_disconnect: request.redeliver_on_disconnect,
             max_deliveries: request.max_deliveries,

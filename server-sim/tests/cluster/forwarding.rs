@@ -6,7 +6,7 @@ use crate::cluster::support::{append, cluster, steady_cluster};
 use crate::support::consumer::Consumer;
 use crate::support::{create, payloads, poll, refusal, special};
 use hstream_server::local_cluster::TestCluster;
-use hstreamdb::admin::{CancelOutcome, JobState, ListJobsOptions};
+use hstreamdb::admin::{CancelOutcome, JobState, JobStatus, ListJobsOptions};
 use hstreamdb::{Client, ErrorKind, Offset, Stat, SubscriptionOptions, TaskState};
 use hstreamdb_proto::api::*;
 use hstreamdb_proto::metadata::{NODE_ID, OWNER_UNREACHABLE};
@@ -54,6 +54,7 @@ async fn subscription_calls_work_through_every_node() {
         assert_eq!((busy.kind(), busy.may_have_been_applied()), (ErrorKind::FailedPrecondition, false));
         let running =
             client.list_jobs("sub", ListJobsOptions::new().state(JobState::Running)).await.unwrap().jobs;
+        assert_eq!(client.get_job("sub", running[0].id).await.unwrap().state, JobStatus::Running);
         assert_eq!(client.cancel_job("sub", running[0].id).await.unwrap(), CancelOutcome::Delivered);
         assert_eq!(client.retry_job("sub", running[1].id).await.unwrap_err().kind(), ErrorKind::NotFound);
         consumer.finish().await;

@@ -205,6 +205,31 @@ async fn the_loss_of_a_table_is_a_finding_until_its_warnings_are_cleared() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_that_keeps_failing_is_a_finding_before_it_is_dead_and_after_a_restart() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = async || {
+        let node = start_node(NodeConfig { tokens: tokens(), ..with_http(dir.path()) }).await.unwrap();
+        (Rest(node.http_address().unwrap(), "admin"), node)
+    };
+    let (rest, node) = start().await;
+    let queue =
+        json!({"name": "q", "max_deliveries": 2, "ack_timeout_seconds": 1, "backoff_base_ms": 300_000});
+    rest.post("queues", queue).await;
+    rest.post("streams/q", json!({"data": 1})).await;
+    poll("the job is in its back-off", async || {
+        rest.post("subscriptions/q/fetch", json!({"wait_ms": 100})).await;
+        rest.call(Method::GET, "subscriptions/q/status", Value::Null).await["delayed_records"] == 1
+    })
+    .await;
+    rest.findings(&["records_failing q"]).await;
+    node.shutdown(DEADLINE).await;
+
+    let (rest, node) = start().await;
+    rest.findings(&["records_failing q"]).await;
+    node.shutdown(DEADLINE).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_and_unwritable_dead_letters_are_findings_and_metrics_after_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let start = async |token: &str| {

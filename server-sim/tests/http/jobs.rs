@@ -17,7 +17,7 @@ async fn contents_need_the_right_to_read_and_workers_change_no_job() {
     let tokens = Tokens::new(tokens.map(str::to_owned));
     let node = start_node(NodeConfig { tokens, ..with_http(dir.path()) }).await.unwrap();
     let address = node.http_address().unwrap();
-    let get = async |token, path| call_as(address, token, Method::GET, path, Value::Null).await;
+    let get = async |token, path: &str| call_as(address, token, Method::GET, path, Value::Null).await;
     let post = async |token, path: &str, body| call_as(address, token, Method::POST, path, body).await;
     post("owner", "/v1/queues", json!({"name": "q"})).await;
     post("owner", "/v1/streams/q", json!({"key": "secret", "data": {"secret": "x".repeat(5000)}})).await;
@@ -35,6 +35,7 @@ async fn contents_need_the_right_to_read_and_workers_change_no_job() {
     assert_eq!(get("reader", groups).await.1, json!([{"reason": "secret", "jobs": 1}]));
 
     let dead = get("reader", by_reason).await.1["jobs"][0].take();
+    let by_id = format!("/v1/queues/q/jobs/{}", job["id"].as_str().unwrap());
     let [cancel, retry] = [(job, "cancel"), (dead, "retry")]
         .map(|(job, verb)| format!("/v1/queues/q/jobs/{}/{verb}", job["id"].as_str().unwrap()));
     for (token, path) in
@@ -43,6 +44,15 @@ async fn contents_need_the_right_to_read_and_workers_change_no_job() {
         assert_eq!(post(token, path, Value::Null).await.0, 403, "{token} {path}");
     }
     assert_eq!(post("narrow", &cancel, Value::Null).await, (200, json!({"outcome": "cancelled"})));
+
+    for (token, reason) in [("viewer", Value::Null), ("narrow", Value::Null), ("reader", json!("secret"))] {
+        let (_, found) = get(token, &by_id).await;
+        assert_eq!((&found["state"], &found["reason"]), (&json!("dead"), &reason), "{token}");
+    }
+    assert!(post("narrow", &cancel, Value::Null).await.1["warning"].is_string());
+    for path in [format!("{cancel}?include_dead=true"), format!("{by_id}/retry")] {
+        assert_eq!(post("narrow", &path, Value::Null).await.0, 403, "{path}");
+    }
     assert_eq!(post("owner", &retry, Value::Null).await.0, 200);
     node.shutdown(Duration::from_secs(5)).await;
 }

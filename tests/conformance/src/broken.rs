@@ -198,7 +198,7 @@ pub const BROKEN: &[(Fault, &str)] = &[
     (Fault::ForgetAppends, "handlers: a call that gives up after the grace period uses no attempt"),
     (Fault::ForgetAppends, "handlers: a worker on a job queue retries and dead-letters without options"),
     (Fault::ForgetAppends, "handlers: a run ends when it has caught up, after the retries of a job queue"),
-    (Fault::ForgetAppends, "handlers: single jobs are listed, cancelled and retried"),
+    (Fault::ForgetAppends, "handlers: single jobs are listed, found, cancelled and retried"),
     (Fault::ForgetAppends, "handlers: a stop that times out reports the running call"),
     // Without a cluster identity, the client cannot detect the other cluster.
     (Fault::Published, "another cluster at an announced address is left alone"),

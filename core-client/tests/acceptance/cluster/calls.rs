@@ -136,7 +136,9 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "alter_subscription" => |client| client.alter_subscription("c", AlterSubscriptionOptions::new().ack_timeout_secs(1));
         "seek_subscription" => |client| client.seek_subscription("c", Offset::Latest, false);
         "list_jobs" => |client| client.list_jobs("c", Default::default());
+        "get_job" => |client| client.get_job("c", "1-2-3".parse().unwrap());
         "cancel_job" => |client| client.cancel_job("c", "1-2-3".parse().unwrap());
+        "cancel_job_with" => |client| client.cancel_job_with("c", "1-2-3".parse().unwrap(), Default::default());
         "retry_job" => |client| client.retry_job("c", "1-2-3".parse().unwrap());
         "redrive_subscription" => |client| client.redrive_subscription("c");
         "subscription_policy" => |client| client.subscription_policy("c");

@@ -2,7 +2,7 @@
 //!
 //! No healthy record becomes a dead letter. Batches grow again after an outage. A record that was running at two lost
 //! workers backs off, runs apart and is named; a new server counts those losses from 0. A call that outlasts a stop
-//! keeps its record.
+//! keeps its record until its worker is killed, which is not blamed on the record.
 
 use super::{
     LEASE, Rule, Violation,
@@ -37,10 +37,19 @@ pub fn check(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec<Violat
             .filter_map(|worker| needlessly_short_call(timeline, worker, waits))
             .for_each(|run| violated("batches stay small", run)),
         Incident::Killer { backs_off, .. } => check_crashing(timeline, waits, backs_off, violated),
-        Incident::Deploy { .. } => waits
-            .iter()
-            .filter(|wait| wait.previous.is_some())
-            .for_each(|wait| violated("a stop takes the record of a running call", wait.run)),
+        Incident::Deploy { .. } => check_deploy(timeline, waits, violated),
+    }
+}
+
+fn check_deploy(timeline: &Timeline<'_>, waits: &[Wait<'_>], mut violated: impl FnMut(&'static str, &Run)) {
+    let blames = |(_, reasons): &(_, Vec<String>)| reasons.iter().any(|reason| reason == "workers_lost");
+    for wait in waits {
+        let Some(previous) = wait.previous else { continue };
+        if !timeline.workers[previous.worker].has_crashed {
+            violated("a stop takes the record of a running call", wait.run);
+        } else if timeline.statuses.iter().any(blames) {
+            violated("a record is blamed for a deploy", wait.run);
+        }
     }
 }
 

@@ -8,6 +8,7 @@ mod idleness;
 mod lanes;
 mod order;
 mod outcomes;
+mod pauses;
 mod schedule;
 mod settlement;
 mod status;
@@ -45,6 +46,7 @@ pub enum Rule {
     Lanes,
     Schedule,
     Blame,
+    Pauses,
 }
 
 impl fmt::Display for Rule {
@@ -63,6 +65,7 @@ impl fmt::Display for Rule {
             Rule::Lanes => "rule 10, a worker keeps its order",
             Rule::Schedule => "rule 11, a scheduled record is on time",
             Rule::Blame => "rule 12, only the cause of a failure pays for it",
+            Rule::Pauses => "rule 13, a pause starts no record",
         })
     }
 }
@@ -99,6 +102,7 @@ pub fn violations(plan: &Plan, entries: &[Entry]) -> Vec<Violation> {
             outcomes::check,
             exclusion::check,
             transfers::check,
+            pauses::check,
             check_target,
         ] {
             check(&timeline, &mut found);

@@ -103,6 +103,7 @@ pub struct Timeline<'a> {
     pub statuses: Vec<(Duration, Vec<String>)>,
     pub workers: Vec<WorkerTimeline>,
     pub seeks: Vec<Seek>,
+    pub pauses: Vec<Period>,
     /// From the beginning of a server's exit until the next server is ready.
     pub outages: Vec<(Exit, Period)>,
     pub faults_ended: Duration,
@@ -132,6 +133,7 @@ impl<'a> Timeline<'a> {
             statuses: Vec::new(),
             workers: vec![worker; plan.workers.len()],
             seeks: Vec::new(),
+            pauses: Vec::new(),
             outages: Vec::new(),
             faults_ended: NEVER,
             finished: NEVER,
@@ -167,6 +169,7 @@ impl<'a> Timeline<'a> {
                 }
             }
             Event::Status { reasons, .. } => self.statuses.push((at, reasons.clone())),
+            Event::Resumed { period } => self.pauses.push(Period(period.start, period.end)),
             Event::FaultsEnded => self.faults_ended = at,
             Event::DeadLetter { record, has_reason } => {
                 let record = &mut self.records[*record];
@@ -270,7 +273,7 @@ impl<'a> Timeline<'a> {
             && lane(holder.record).is_some_and(|held| lane(run.record) == Some(held))
     }
 
-    /// Returns the periods of all faults, seeks and trims. An orderly stop of a worker is no fault.
+    /// Returns the periods of all faults, seeks, trims and pauses. An orderly stop of a worker is no fault.
     pub fn disruptions(&self) -> Vec<Period> {
         let of_workers = self.workers.iter().flat_map(|worker| {
             let end = if worker.has_crashed { worker.left } else { self.faults_ended };
@@ -283,6 +286,7 @@ impl<'a> Timeline<'a> {
         of_workers
             .chain(self.outages.iter().map(|(_, outage)| *outage))
             .chain(self.seeks.iter().map(|seek| seek.period))
+            .chain(self.pauses.iter().copied())
             .chain(trims.filter(|trim| trim.0 != NEVER))
             .collect()
     }

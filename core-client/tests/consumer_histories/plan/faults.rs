@@ -63,6 +63,10 @@ impl Plan {
         if seed.is_multiple_of(4) {
             plan.records.iter_mut().step_by(25).for_each(|record| record.bytes = LARGE_RECORD_BYTES);
         }
+        if seed % 5 == 3 {
+            let last_append = plan.steps.iter().rposition(|(_, step)| matches!(step, Step::Append(_)));
+            plan.steps.insert(last_append.map_or(0, |at| at + 1), (ms(100), Step::Pause(ms(3000))));
+        }
         for worker in plan.workers.iter_mut().step_by(2) {
             // The default is at least 100, and grows with the worker's pace.
             worker.prefetch_batches.take_if(|batches| *batches == 100);

@@ -38,6 +38,9 @@ pub fn plan(seed: u64) -> Plan {
             plan.subscription.strict_order = random.random_ratio(1, 3);
             let (healthy, fatal) = (pick(random, &[20, 3000, 45_000]), pick(random, &[0, 2000, 30_000]));
             let limit = random.random_range(2..=5);
+            if seed.is_multiple_of(2) {
+                plan = plan.with_ack_timeout(ms(1000 * (2 + seed % 5)));
+            }
             let mut plan = plan.with_killer(ms(healthy), ms(fatal), limit, workers, random.random());
             if random.random_ratio(1, 4) {
                 let exit = pick(random, &[Exit::Orderly, Exit::Crash]);
@@ -45,6 +48,11 @@ pub fn plan(seed: u64) -> Plan {
                 plan.steps.insert(plan.steps.len() - 1, (ms(random.random_range(0..20_000)), restart));
             }
             plan
+        }
+        _ if seed % 7 == 3 => {
+            plan.subscription.strict_order = random.random();
+            plan.subscription.ack_timeout = ms(pick(random, &[3000, 30_000]));
+            plan.with_forced_deploys(ms(random.random_range(500..3500)), workers + 1)
         }
         _ => {
             plan.subscription.strict_order = random.random();
@@ -60,6 +68,11 @@ pub fn plan(seed: u64) -> Plan {
 }
 
 impl Plan {
+    pub fn with_ack_timeout(mut self, timeout: Duration) -> Plan {
+        self.subscription.ack_timeout = timeout;
+        self
+    }
+
     /// Bulk workers meet a backlog during an outage.
     pub fn with_outage(mut self, until: Duration, limit: u32, appended: usize, workers: usize) -> Plan {
         self.incident = Some(Incident::Outage { until });
@@ -106,6 +119,23 @@ impl Plan {
         self.add_worker(ms(0), worker);
         self.steps.push((ms(1000), Step::Stop(0)));
         self.add_worker(ms(500), worker);
+        self
+    }
+
+    /// Eight long jobs move from worker to worker, because each is killed `grace` after it has begun to stop.
+    pub fn with_forced_deploys(mut self, grace: Duration, deploys: usize) -> Plan {
+        self.incident = Some(Incident::Deploy { timeout: ms(25_000) });
+        self.subscription.max_deliveries = Some(25);
+        self.add_records(8, |key| RecordPlan::new(key, ms(20_000)));
+        self.append_backlog(8, 1);
+        let worker = WorkerPlan::new(Api::RunRecords, 8, Ordering::None);
+        self.add_worker(ms(0), worker);
+        for old in 0..deploys {
+            // The jobs reach a worker when the lease of the previous one has ended.
+            self.steps.push((ms(if old == 0 { 1000 } else { 7000 }), Step::Stop(old)));
+            self.steps.push((grace, Step::Crash { worker: old, silent: false }));
+            self.add_worker(ms(0), worker);
+        }
         self
     }
 }

@@ -199,6 +199,8 @@ pub enum Step {
     Supervise,
     Seek(Position),
     Trim(Position),
+    /// Pauses the subscription for this time.
+    Pause(Duration),
 }
 
 fn pick<T: Copy>(random: &mut StdRng, choices: &[T]) -> T {

@@ -114,6 +114,7 @@ pub(super) struct Detail {
     created_ms: u64,
     ack_timeout_secs: i32,
     max_unacked: i32,
+    max_unacked_before_pause: Option<u32>,
     max_deliveries: u32,
     dead_letter_stream: Option<String>,
     /// The reason why dead letters cannot be written, with the remedy.
@@ -214,6 +215,7 @@ pub(super) async fn show(
         created_ms: definition.created_ms,
         ack_timeout_secs: definition.ack_timeout_secs,
         max_unacked: definition.max_unacked,
+        max_unacked_before_pause: queue.max_unacked_before_pause,
         max_deliveries: definition.policy.delivery_limit(),
         dead_letter_stream: definition.policy.dead_letter.as_ref().map(|stream| stream.name.clone()),
         dead_letter_problem: problem.unwrap_or_else(|unreadable| Some(unreadable.message)),

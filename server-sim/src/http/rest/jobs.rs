@@ -1,4 +1,4 @@
-//! REST endpoints that list, cancel and retry single jobs.
+//! REST endpoints that list, find, cancel and retry single jobs.
 
 use super::backlog::time;
 use super::calls::Calls;
@@ -8,14 +8,18 @@ use crate::http::problem::Problem;
 use axum::Json;
 use axum::http::StatusCode;
 use hstreamdb_proto::api::RecordId;
-use hstreamdb_proto::management as wire;
+use hstreamdb_proto::management::{self as wire, jobs};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 pub(super) fn routes() -> OpenApiRouter<HttpContext> {
-    OpenApiRouter::new().routes(routes!(list_jobs)).routes(routes!(cancel_job)).routes(routes!(retry_job))
+    OpenApiRouter::new()
+        .routes(routes!(list_jobs))
+        .routes(routes!(get_job))
+        .routes(routes!(cancel_job))
+        .routes(routes!(retry_job))
 }
 
 #[derive(Debug, Default, Deserialize, ToSchema)]
@@ -43,6 +47,8 @@ struct JobSelection {
     limit: Option<u32>,
     /// Only dead jobs with this reason. The empty text selects those without one.
     reason: Option<String>,
+    /// Only jobs in this stage of the state, such as `delayed` for the scheduled jobs in a back-off.
+    stage: Option<String>,
 }
 
 /// A part of a list of jobs.
@@ -79,8 +85,26 @@ struct JobInfo {
     due_time: Option<String>,
     /// The attached consumer that has it.
     worker: Option<String>,
-    /// Why it became a dead letter.
+    /// The error of its last failed attempt.
     reason: Option<String>,
+}
+
+impl From<wire::JobInfo> for JobInfo {
+    fn from(job: wire::JobInfo) -> Self {
+        JobInfo {
+            id: job.id.unwrap_or_default().to_string(),
+            original_id: job.original_id.map(|id| id.to_string()),
+            stage: job.stage,
+            key: job.key,
+            payload_preview: job.payload_preview,
+            payload_bytes: job.payload_bytes,
+            attempts: job.attempts,
+            append_time: time(job.appended_ms),
+            due_time: job.due_ms.and_then(time),
+            worker: job.worker,
+            reason: job.reason,
+        }
+    }
 }
 
 /// Lists the jobs of a queue or another subscription, without using an attempt.
@@ -90,7 +114,7 @@ struct JobInfo {
 async fn list_jobs(
     calls: Calls,
     PathParams(subscription_id): PathParams<String>,
-    QueryParams(JobSelection { state, cursor, limit, reason }): QueryParams<JobSelection>,
+    QueryParams(JobSelection { state, cursor, limit, reason, stage }): QueryParams<JobSelection>,
 ) -> Result<Json<JobPage>, Problem> {
     let state = match state {
         JobState::Waiting => wire::JobState::Waiting,
@@ -98,23 +122,73 @@ async fn list_jobs(
         JobState::Running => wire::JobState::Running,
         JobState::Dead => wire::JobState::Dead,
     };
-    let page = calls
-        .manage(wire::ListJobsRequest { subscription_id, state: state.into(), cursor, limit, reason })
-        .await?;
-    let jobs = page.jobs.into_iter().map(|job| JobInfo {
-        id: job.id.unwrap_or_default().to_string(),
-        original_id: job.original_id.map(|id| id.to_string()),
-        stage: job.stage,
-        key: job.key,
-        payload_preview: job.payload_preview,
-        payload_bytes: job.payload_bytes,
-        attempts: job.attempts,
-        append_time: time(job.appended_ms),
+    let request =
+        wire::ListJobsRequest { subscription_id, state: state.into(), cursor, limit, reason, stage };
+    let page = calls.manage(request.clone()).await?;
+    let jobs = page.jobs.into_iter().filter(|job| request.has_stage_of(job));
+    Ok(Json(JobPage { jobs: jobs.map(JobInfo::from).collect(), next_cursor: page.next_cursor }))
+}
+
+/// `finished`: the job was acknowledged, cancelled or removed.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum JobStatus {
+    Waiting,
+    Scheduled,
+    Running,
+    Dead,
+    Finished,
+}
+
+/// The state of a job. Its reason needs the right to read its stream.
+#[derive(Debug, Serialize, ToSchema)]
+struct JobDetails {
+    state: JobStatus,
+    /// Its current id, which differs for a dead or retried job.
+    id: String,
+    /// As in a list of jobs. Null if it is finished, like all fields below.
+    stage: Option<String>,
+    /// Number of attempts that have begun.
+    attempts: Option<u32>,
+    /// Its delivery time, or the end of its delay.
+    #[schema(format = DateTime)]
+    due_time: Option<String>,
+    /// The attached consumer that has it.
+    worker: Option<String>,
+    /// The error of its last failed attempt.
+    reason: Option<String>,
+}
+
+/// Finds a job by the id that its append returned, also if it is dead or was retried.
+#[utoipa::path(get, path = "/v1/queues/{queue}/jobs/{job}", tag = "Queues",
+    params(("queue" = String, Path, min_length = 1, max_length = 255),
+        ("job" = String, Path, pattern = "^[0-9]+-[0-9]+-[0-9]+$")),
+    responses((status = OK, body = JobDetails)))]
+async fn get_job(
+    calls: Calls,
+    PathParams((subscription_id, id)): PathParams<(String, String)>,
+) -> Result<Json<JobDetails>, Problem> {
+    let id = job_id(&id)?;
+    let job = calls.manage(wire::GetJobRequest { subscription_id, id: Some(id) }).await?.job;
+    let state = match job.as_ref().map(wire::JobInfo::state) {
+        Some(wire::JobState::Waiting) => JobStatus::Waiting,
+        Some(wire::JobState::Scheduled) => JobStatus::Scheduled,
+        Some(wire::JobState::Running) => JobStatus::Running,
+        Some(wire::JobState::Dead) => JobStatus::Dead,
+        None => JobStatus::Finished,
+    };
+    let stage = job.as_ref().map(|job| job.stage.clone());
+    let attempts = job.as_ref().map(|job| job.attempts);
+    let job = job.unwrap_or_default();
+    Ok(Json(JobDetails {
+        state,
+        id: job.id.unwrap_or(id).to_string(),
+        stage,
+        attempts,
         due_time: job.due_ms.and_then(time),
         worker: job.worker,
         reason: job.reason,
-    });
-    Ok(Json(JobPage { jobs: jobs.collect(), next_cursor: page.next_cursor }))
+    }))
 }
 
 /// `cancelled`: no worker has received the job. `delivered`: a worker has or had it, and no further attempt follows.
@@ -131,6 +205,17 @@ enum CancelOutcome {
 #[derive(Debug, Serialize, ToSchema)]
 struct CancelledJob {
     outcome: CancelOutcome,
+    /// Present if the job is dead, and a redrive would still run it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<&'static str>,
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Cancellation {
+    /// Whether to exclude a dead job from redrives. Default: `false`.
+    #[serde(default)]
+    include_dead: bool,
 }
 
 /// Cancels a job by the id that its append returned.
@@ -138,31 +223,36 @@ struct CancelledJob {
 /// A running attempt continues. Every node must run release 0.9 or later.
 #[utoipa::path(post, path = "/v1/queues/{queue}/jobs/{job}/cancel", tag = "Queues",
     params(("queue" = String, Path, min_length = 1, max_length = 255),
-        ("job" = String, Path, pattern = "^[0-9]+-[0-9]+-[0-9]+$")),
+        ("job" = String, Path, pattern = "^[0-9]+-[0-9]+-[0-9]+$"), Cancellation),
     responses((status = OK, body = CancelledJob)))]
 async fn cancel_job(
     calls: Calls,
     PathParams((subscription_id, job)): PathParams<(String, String)>,
+    QueryParams(Cancellation { include_dead }): QueryParams<Cancellation>,
 ) -> Result<Json<CancelledJob>, Problem> {
-    let outcome =
-        match calls.manage(wire::CancelJobRequest { subscription_id, id: Some(job_id(&job)?) }).await? {
-            wire::CancelJobResponse { was_finished: true, .. } => CancelOutcome::Finished,
-            wire::CancelJobResponse { was_delivered: true, .. } => CancelOutcome::Delivered,
-            _ => CancelOutcome::Cancelled,
-        };
-    Ok(Json(CancelledJob { outcome }))
+    let request = wire::CancelJobRequest { subscription_id, id: Some(job_id(&job)?), include_dead };
+    let response = calls.manage(request).await?;
+    if include_dead && response.may_have_missed_dead_job() {
+        return Err(Problem::new(StatusCode::NOT_IMPLEMENTED, jobs::OWNER_IGNORES_DEAD_JOBS));
+    }
+    let outcome = match response {
+        wire::CancelJobResponse { was_finished: true, .. } => CancelOutcome::Finished,
+        wire::CancelJobResponse { was_delivered: true, .. } => CancelOutcome::Delivered,
+        _ => CancelOutcome::Cancelled,
+    };
+    Ok(Json(CancelledJob { outcome, warning: response.is_dead().then_some(jobs::DEAD_JOB_STAYS) }))
 }
 
 /// The result of a retry.
 #[derive(Debug, Serialize, ToSchema)]
 struct RetriedJob {
-    /// The new id of the job.
+    /// The id under which the job runs. A dead job gets a new one.
     id: String,
 }
 
-/// Returns one dead job to its queue, by its id in the list of dead jobs.
+/// Runs a job now that is in a back-off or dead.
 ///
-/// It leaves that list, and a later redrive skips it. Every node must run release 0.9 or later.
+/// A later redrive skips it. Every node must run release 0.9 or later.
 #[utoipa::path(post, path = "/v1/queues/{queue}/jobs/{job}/retry", tag = "Queues",
     params(("queue" = String, Path, min_length = 1, max_length = 255),
         ("job" = String, Path, pattern = "^[0-9]+-[0-9]+-[0-9]+$")),

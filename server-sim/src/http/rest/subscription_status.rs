@@ -67,6 +67,8 @@ struct SubscriptionStatus {
     crashing_record: Option<BlockingRecord>,
     /// Number of those workers.
     lost_workers: u32,
+    /// Open records that have failed five times, or have failed and have only one attempt left.
+    failing_records: u64,
 }
 
 /// Under strict order, the record that holds back the most others. Otherwise the oldest record read for delivery.
@@ -112,6 +114,7 @@ async fn subscription_status(
         consumers_without_shard: status.consumers_without_shard,
         crashing_record: status.crashing_record.map(describe),
         lost_workers: status.lost_workers,
+        failing_records: status.failing_records,
         consumers: status.consumers,
         in_flight_records: status.in_flight_records,
         waiting_records: status.waiting_records,

@@ -347,6 +347,8 @@ struct SubscriptionChange {
     shared: Option<bool>,
     /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
     strict_order: Option<bool>,
+    /// Whether to end a pause: a `max_unacked_records` of 0 becomes the one from before the pause.
+    resume: Option<bool>,
 }
 
 /// Changes the settings of a subscription, also while consumers run.
@@ -373,6 +375,7 @@ async fn alter_subscription(
         backoff_on_lost_worker: change.backoff_on_lost_worker,
         shared: change.shared,
         strict_order: change.strict_order,
+        resume: change.resume.unwrap_or(false),
     };
     calls.manage(request).await?;
     // The owner may be another node.

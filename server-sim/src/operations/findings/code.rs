@@ -102,6 +102,7 @@ codes! {
         SourceRetainsLog = "source_retains_log",
         DeadLetters = "dead_letters",
         WorkersLost = "workers_lost",
+        RecordsFailing = "records_failing",
         ScheduleHoldsRecords = "schedule_holds_records",
         ExpiresBeforeDue = "expires_before_due",
         ConsumersWithoutShard = "consumers_without_shard",

@@ -111,6 +111,16 @@ async fn of_subscription(
     for (code, remedy) in causes(&status) {
         found.push(subject.finding(code, format!("{subject}: {}", status.summary), remedy));
     }
+    if status.failing_records > 0 {
+        let verb = if status.failing_records == 1 { "keeps" } else { "keep" };
+        let text = format!("{subject} has {} that {verb} failing", counted(status.failing_records, "record"));
+        let command = format!("queue jobs {id} --state scheduled --stage delayed");
+        let remedy = Remedy::command("correct the cause, which their last errors name", command);
+        found.push(Finding {
+            records: Some(status.failing_records),
+            ..subject.finding(RecordsFailing, text, remedy)
+        });
+    }
     if status.dead_letters > 0 {
         let about = if status.is_estimate { "about " } else { "" };
         let text = format!("{subject} has {about}{}", counted(status.dead_letters, "dead letter"));

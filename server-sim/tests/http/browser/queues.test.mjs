@@ -77,17 +77,35 @@ test('dead jobs are grouped by reason, and one is retried', async () => {
   assert.equal(await page.locator('main img').count(), 0)
   await click('Retry')
   await state('Dead 2').waitFor()
+  await state('Dead 2').click()
+  await row('timeout').first().getByRole('button', { name: 'Cancel' }).click()
+  await confirm('Discard the job')
+  await state('Dead 1').waitFor()
+})
+
+test('a job in its back-off is listed as retrying with its error, and runs now', async () => {
+  await call('POST', 'queues', { name: 'hooks', max_deliveries: 2, ack_timeout_seconds: 1, backoff_base_ms: 300_000 })
+  await call('POST', 'streams/hooks/records', { data: 'webhook' })
+  while ((await call('GET', 'subscriptions/hooks/status')).delayed_records === 0) {
+    await call('POST', 'subscriptions/hooks/fetch', { wait_ms: 200 })
+  }
+  await open('admin', 'queues')
+  await row('jobs keep failing').getByRole('link', { name: '1' }).click()
+  await state('Scheduled 0').waitFor()
+  await row('reached the ack timeout').getByRole('button', { name: 'Run now' }).click()
+  await state('Waiting 1').waitFor()
 })
 
 test('a queue is paused, resumed with its limit, and purged', async () => {
   await call('PATCH', 'subscriptions/mail', { max_unacked_records: 7 })
   await open('admin', 'queues/mail')
   for (const action of ['Pause', 'Resume']) {
+    await page.reload()
     await click(action)
     await confirm(action)
   }
   await page.getByText('Resumed the queue').waitFor()
-  assert.equal((await call('GET', 'subscriptions'))[0].max_unacked_records, 7)
+  assert.equal((await call('GET', 'subscriptions/mail')).max_unacked_records, 7)
   await click('Purge')
   await page.getByLabel('to confirm').fill('mail')
   await confirm('Purge')

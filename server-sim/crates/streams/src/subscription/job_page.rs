@@ -42,7 +42,7 @@ pub(super) trait JobSource: Send + Sync + 'static {
 pub(super) struct JobPage {
     pub(super) jobs: Vec<JobInfo>,
     limit: usize,
-    pub(super) may_read: bool,
+    may_read: bool,
     /// The first record that has not been examined.
     shard: ShardId,
     next: Part,
@@ -85,6 +85,9 @@ impl JobPage {
     /// Adds a job with the content of its record, if that can be decoded.
     pub(super) fn push(&mut self, mut job: JobInfo, batch: &StoredBatch, encoded: Option<&Bytes>) {
         job.appended_ms = signed(batch.time_ms);
+        if !self.may_read {
+            job.reason = None;
+        }
         if let Some(encoded) = encoded
             && let Ok(HStreamRecord { header, payload }) = HStreamRecord::decode(encoded.clone())
         {

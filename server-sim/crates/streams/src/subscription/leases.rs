@@ -37,6 +37,8 @@ pub(super) struct Lease {
     has_long_calls: bool,
     /// Whether the consumer has asked that its started records move when the lease ends.
     pub(super) redelivers: bool,
+    /// Whether the consumer has announced a stop.
+    pub(super) is_stopping: bool,
 }
 
 /// The leases as the next owner reads them.
@@ -104,6 +106,7 @@ impl Leases {
                     is_stored: false,
                     has_long_calls: true,
                     redelivers: false,
+                    is_stopping: false,
                 },
             );
             leases.former.insert(id);
@@ -155,6 +158,12 @@ impl Leases {
         }
     }
 
+    pub(super) fn note_stop(&mut self, id: ConsumerId) {
+        if let Some(lease) = self.by_consumer.get_mut(&id) {
+            lease.is_stopping = true;
+        }
+    }
+
     /// Grants a lease to a call. It replaces the lease of the instance's last call.
     pub(super) fn grant(&mut self, id: ConsumerId, instance: String, duration: Duration, now: Instant) {
         let mut lease = Lease {
@@ -166,10 +175,12 @@ impl Leases {
             is_stored: false,
             has_long_calls: false,
             redelivers: false,
+            is_stopping: false,
         };
         if let Some(earlier) = self.call_of(&lease.instance) {
             lease.has_long_calls = self.get(earlier).is_some_and(|earlier| earlier.has_long_calls);
             lease.redelivers = self.get(earlier).is_some_and(|earlier| earlier.redelivers);
+            lease.is_stopping = self.get(earlier).is_some_and(|earlier| earlier.is_stopping);
             if self.former.contains(&earlier) {
                 self.former.insert(id);
             }

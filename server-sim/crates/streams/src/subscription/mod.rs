@@ -39,7 +39,8 @@
 //! | `dead_letter`, `dead_letter_writer` | batches for the dead-letter stream, and their appends |
 //! | `dead_letter_target` | whether that stream exists and may be written |
 //! | `redrive` | the return of dead letters to their subscription |
-//! | `open_jobs`, `job_page` | listing and cancelling single records |
+//! | `open_jobs`, `job_page` | lists of single records |
+//! | `job_search`, `single_jobs` | finding a record by its id, and cancelling or retrying it |
 //! | `cancellations` | the cancelled records of one shard |
 //! | `fetch` | one consumer's call |
 
@@ -61,6 +62,7 @@ mod fair_share;
 mod fetch;
 mod holding;
 mod job_page;
+mod job_search;
 mod key_order;
 mod lag;
 mod lane_limit;
@@ -84,6 +86,7 @@ mod seek;
 mod serving;
 mod settings_keys;
 mod shard;
+mod single_jobs;
 mod snapshot;
 mod state;
 mod status;

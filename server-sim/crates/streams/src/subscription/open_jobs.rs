@@ -1,6 +1,6 @@
-//! Lists and cancels the unfinished jobs of a subscription.
+//! Lists the unfinished jobs of a subscription.
 //!
-//! Both start the subscription on its owner, so they need no consumer. See `docs/decisions/0104-single-jobs.md`.
+//! That starts the subscription on its owner, so it needs no consumer. See `docs/decisions/0104-single-jobs.md`.
 
 use super::entries::Entry;
 use super::job_page::{JobPage, JobSource, MAX_TIME};
@@ -8,22 +8,40 @@ use super::live::LiveSubscription;
 use super::part::Part;
 use super::redrive::original_id;
 use super::registry::Subscriptions;
-use super::saving::Extent;
 use super::schedule::UndueBatches;
 use super::serving::Claiming;
+use super::state::OpenJob;
 use super::status::{shortened, signed};
-use crate::error::{Code, Result, ServerError};
+use crate::error::Result;
 use crate::stream::due_times;
 use hstream_store::{ShardId, StoreError, StoredBatch, now_ms};
 use hstreamdb_proto::api::RecordId;
-use hstreamdb_proto::management::{CancelJobResponse, JobInfo, JobState, ListJobsRequest, ListJobsResponse};
+use hstreamdb_proto::management::{JobInfo, JobState, ListJobsRequest, ListJobsResponse};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::Instant;
 
+impl OpenJob<'_> {
+    pub(super) fn into_wire(self, id: RecordId) -> JobInfo {
+        JobInfo {
+            id: Some(id),
+            state: self.state.into(),
+            stage: self.stage.to_owned(),
+            attempts: self.attempts,
+            due_ms: self.due_ms.map(signed),
+            worker: self.worker.map(|name| shortened(name.to_owned())),
+            reason: self.last_error.map(str::to_owned),
+            ..JobInfo::default()
+        }
+    }
+}
+
 struct OpenJobs {
     live: Arc<LiveSubscription>,
     wanted: JobState,
+    stage: Option<String>,
+    /// Whether the jobs can be unread or in a schedule.
+    includes_unread: bool,
     /// For a list of scheduled jobs, the shards that have unread ones.
     undue: BTreeMap<ShardId, UndueBatches>,
     now: Instant,
@@ -36,6 +54,7 @@ impl JobSource for OpenJobs {
             JobState::Waiting => Some(from),
             _ => self.undue.get(&shard).map(|batches| batches.first_from(from)),
         };
+        let find_unread = self.includes_unread.then_some(find_unread);
         self.live.state().find_job_from(shard, from, self.wanted, find_unread, self.now)
     }
 
@@ -45,17 +64,9 @@ impl JobSource for OpenJobs {
         let describe = |first: u32| {
             let record = Part { lsn: batch.lsn, first };
             let due_ms = times.get(first as usize).copied().unwrap_or(0);
-            let job =
-                state.open_job(shard, record, due_ms, self.now).filter(|job| job.state == self.wanted)?;
-            let job = JobInfo {
-                id: Some(record.id(shard)),
-                stage: job.stage.to_owned(),
-                attempts: job.attempts,
-                due_ms: job.due_ms.map(signed),
-                worker: job.worker.map(|name| shortened(name.to_owned())),
-                ..JobInfo::default()
-            };
-            Some((first as usize, job))
+            let job = state.open_job(shard, record, due_ms, self.now)?;
+            let has_stage = self.stage.as_ref().is_none_or(|stage| stage == job.stage);
+            (job.state == self.wanted && has_stage).then(|| (first as usize, job.into_wire(record.id(shard))))
         };
         let jobs: Vec<_> = (first..batch.records).filter_map(describe).take(page.room()).collect();
         drop(state);
@@ -92,14 +103,17 @@ impl Subscriptions {
         }
         let page = JobPage::new(request, check_read(&definition.stream_name).is_ok())?;
         let live = self.serve(id, Claiming::IfPlacedHere).await?.0;
+        let stage = request.stage.clone();
+        let includes_unread = matches!(stage.as_deref(), None | Some("waiting" | "scheduled"));
         let undue = match wanted {
-            JobState::Scheduled => self.find_undue(&entry, &live, &page).await?,
+            JobState::Scheduled if includes_unread => self.find_undue(&entry, &live, &page).await?,
             _ => BTreeMap::new(),
         };
         let now = Instant::now();
         let shards = self.get(id)?.start.keys().copied().collect();
         live.refresh();
-        self.fill_page(page, shards, Arc::new(OpenJobs { live, wanted, undue, now, now_ms: now_ms() })).await
+        let source = OpenJobs { live, wanted, stage, includes_unread, undue, now, now_ms: now_ms() };
+        self.fill_page(page, shards, Arc::new(source)).await
     }
 
     /// Finds the scheduled jobs in a backlog with the index that the lag keeps, so that each batch is searched once.
@@ -124,35 +138,5 @@ impl Subscriptions {
             }
         }
         Ok(undue)
-    }
-
-    /// Cancels a job. The cancellation is durable on return.
-    ///
-    /// # Errors
-    /// NOT_FOUND if the subscription has no such record, FAILED_PRECONDITION if it has too many cancellations, and the
-    /// errors of [`Subscriptions::serve`]. After a plain UNAVAILABLE, the job may be cancelled.
-    #[doc(hidden)]
-    pub async fn cancel_job(self: &Arc<Self>, id: &str, job: RecordId) -> Result<CancelJobResponse> {
-        let live = self.serve(id, Claiming::IfPlacedHere).await?.0;
-        if !self.get(id)?.start.contains_key(&job.shard_id) {
-            let text = format!(
-                "{id} has no job {job}: it is a dead letter, a finished retry or a record of another stream"
-            );
-            return Err(ServerError::plain(Code::NotFound, text));
-        }
-        let Some(batch) = self.batch_of_job(job).await? else {
-            return Ok(CancelJobResponse { was_delivered: false, was_finished: true });
-        };
-        let due_ms = due_times(&batch, now_ms()).get(job.batch_index as usize).copied().unwrap_or(0);
-        let outcome = live.state().cancel(job.shard_id, Part::of(job), due_ms, Instant::now())?;
-        live.wake.notify_one();
-        live.dirty.notify_one();
-        // A finished job may have been cancelled by a call whose write has failed.
-        live.write(Extent::Checkpoints).await.map_err(|error| {
-            let text =
-                format!("the cancellation of job {job} may not have been stored; repeat the call: {error}");
-            ServerError::plain(Code::Unavailable, text)
-        })?;
-        Ok(outcome)
     }
 }

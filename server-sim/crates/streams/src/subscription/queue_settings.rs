@@ -39,6 +39,10 @@ pub struct QueueSettings {
     #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub backoff_on_lost_worker: bool,
+    /// The maximum of unacknowledged records before the last pause.
+    #[doc(hidden)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_unacked_before_pause: Option<u32>,
 }
 
 impl QueueSettings {

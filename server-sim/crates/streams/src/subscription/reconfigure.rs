@@ -13,12 +13,17 @@ use crate::stream::Streams;
 use std::sync::Arc;
 use tonic::Code;
 
+/// The maximum of unacknowledged records after a pause, if no other is known. It is that of a new queue.
+const RESUMED_MAX_UNACKED: u32 = 10_000;
+
 /// A partial update of a subscription's settings. Fields that are `None` stay unchanged.
 #[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SettingsChange {
     pub ack_timeout_secs: Option<u32>,
     pub max_unacked: Option<u32>,
+    /// Whether to end a pause. `max_unacked` then applies only if the maximum before the pause is unknown.
+    pub resume: bool,
     pub policy: PolicyChange,
     /// 0 also removes the maximum.
     pub backoff_base_ms: Option<u64>,
@@ -49,6 +54,19 @@ impl SettingsChange {
         }
         let old = policy.dead_letter.iter().map(|old| &old.name);
         old.chain(&self.policy.dead_letter_stream).try_for_each(|stream| caller.check(Right::Write, stream))
+    }
+
+    /// Replaces `resume` with the maximum that it selects.
+    fn resolved(self, old: &Definition, queue: QueueSettings) -> Self {
+        let max_unacked = if !self.resume {
+            self.max_unacked
+        } else if old.max_unacked() == 0 {
+            let given = self.max_unacked.filter(|records| *records > 0);
+            Some(queue.max_unacked_before_pause.or(given).unwrap_or(RESUMED_MAX_UNACKED))
+        } else {
+            None
+        };
+        SettingsChange { max_unacked, resume: false, ..self }
     }
 
     fn applied_to_definition(&self, old: &Definition, streams: &Streams) -> Result<Definition> {
@@ -160,9 +178,13 @@ impl Subscriptions {
             let _guard = entry.operation_lock.lock().await;
             let old = this.settled_definition(&entry, &claim).await?;
             change.authorise(&caller, &old.policy)?;
-            let new = change.applied_to_definition(&old, &this.streams)?;
             let old_queue = this.queue_settings(&old).await?;
-            let queue = change.applied_to_queue(old_queue)?;
+            let change = change.resolved(&old, old_queue);
+            let new = change.applied_to_definition(&old, &this.streams)?;
+            let mut queue = change.applied_to_queue(old_queue)?;
+            if new.max_unacked() == 0 && old.max_unacked() > 0 {
+                queue.max_unacked_before_pause = u32::try_from(old.max_unacked()).ok();
+            }
             if change.changes_order(old_queue) {
                 unload(&entry).await?;
             }

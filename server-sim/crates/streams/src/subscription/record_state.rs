@@ -19,6 +19,18 @@ use tokio::time::Instant;
 const REDELIVERY_GROUPS: u32 = 8;
 /// The message number of records that are in no outbox.
 pub(super) const NO_MESSAGE: u64 = u64::MAX;
+/// A record is failing after this many failed attempts. With the back-off of a new queue, that takes about 15 s.
+pub(super) const FAILING_ATTEMPTS: u32 = 5;
+/// The error of an attempt whose consumer has crashed.
+pub(super) const WORKER_LOST: &str = "the worker was lost while it ran this record";
+
+/// Returns the number of failed attempts from which a record is failing. It is below any delivery limit but 1.
+pub(super) fn failing_attempts(max_deliveries: u32) -> u32 {
+    match max_deliveries {
+        0 => FAILING_ATTEMPTS,
+        limit => (limit - 1).clamp(1, FAILING_ATTEMPTS),
+    }
+}
 
 /// Where a record is on its way to being settled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,10 +79,19 @@ pub(super) struct Delivery {
 pub(super) struct Departure {
     /// It stopped gracefully, so its reports are complete.
     pub(super) orderly: bool,
+    /// It had announced a stop. If it was then killed, its records were not the cause.
+    pub(super) was_stopping: bool,
     /// Its application had exactly one unacknowledged record.
     pub(super) single_record: bool,
     /// The subscription's delivery limit. 0 means no limit.
     pub(super) max_deliveries: u32,
+}
+
+impl Departure {
+    /// Whether one of the consumer's records may have ended it.
+    pub(super) fn is_loss(self) -> bool {
+        !self.orderly && !self.was_stopping
+    }
 }
 
 /// The state of consecutive records with the same history.
@@ -229,7 +250,7 @@ impl RecordState {
     /// become suspects only with the second loss. That one is counted later, if they are running at a third, so a bad
     /// record still causes at most one crash more than the delivery limit.
     pub(super) fn departed(self, departure: Departure) -> Self {
-        let Departure { orderly, single_record, max_deliveries } = departure;
+        let Departure { orderly, single_record, max_deliveries, .. } = departure;
         let mut abandoned = RecordState { is_abandoned: true, is_suspect: true, ..self };
         match self.stage {
             // A consumer reports suspects before its application gets them, and other records a moment later.
@@ -244,10 +265,14 @@ impl RecordState {
                 }
             }
             Stage::Started => {
-                abandoned.lost_workers = self.lost_workers.saturating_add(u8::from(!orderly));
-                if !orderly && self.unreported_losses > 1 {
+                abandoned.lost_workers = self.lost_workers.saturating_add(u8::from(departure.is_loss()));
+                if departure.is_loss() && self.unreported_losses > 1 {
                     abandoned.lost_workers = abandoned.lost_workers.saturating_add(1);
                     (abandoned.attempts, abandoned.unreported_losses) = (self.attempts.saturating_add(1), 0);
+                }
+                // A deploy casts no suspicion. A record that always ends in a kill must still run out of attempts.
+                if departure.was_stopping && !orderly && self.attempts < max_deliveries {
+                    abandoned.is_suspect = self.is_suspect;
                 }
                 // If another record may be at fault, this was not the last attempt.
                 let is_at_fault = self.is_alone || (orderly && single_record);
@@ -274,7 +299,7 @@ impl RecordState {
     /// Returns the reason for a dead letter, if the attempt has ended with its consumer.
     pub(super) fn loss_reason(self, is_job: bool) -> Option<&'static str> {
         match (self.is_abandoned, self.lost_workers) {
-            (true, 1..) => Some("the worker was lost while it ran this record"),
+            (true, 1..) => Some(WORKER_LOST),
             (true, 0) if is_job => Some("the worker stopped before it had finished this record"),
             _ => None,
         }
@@ -285,10 +310,15 @@ impl RecordState {
         self.stage == Stage::Started || self.is_abandoned
     }
 
+    /// Returns the number of attempts that have ended without success.
+    pub(super) fn failed_attempts(self) -> u32 {
+        let is_running = self.stage == Stage::Started && !self.is_abandoned;
+        self.attempts.saturating_sub(u32::from(is_running))
+    }
+
     /// Whether a restart would lose more than the start of a first attempt.
     pub(super) fn has_history(self) -> bool {
-        let running = u32::from(self.stage == Stage::Started && !self.is_abandoned);
-        self.attempts > running || matches!(self.stage, Stage::Delayed | Stage::Rejected)
+        self.failed_attempts() > 0 || matches!(self.stage, Stage::Delayed | Stage::Rejected)
     }
 
     /// Whether waiting records in these two states may be sent in one message.

@@ -262,7 +262,7 @@ export type JobInfo = {
    */
   worker: string | null
   /**
-   * Why it became a dead letter.
+   * The error of its last failed attempt.
    */
   reason: string | null
 }
@@ -902,6 +902,7 @@ export type SubscriptionDetail = {
   created_ms: number
   ack_timeout_secs: number
   max_unacked: number
+  max_unacked_before_pause: number | null
   max_deliveries: number
   dead_letter_stream: string | null
   /**
@@ -969,6 +970,7 @@ export type SubscriptionStatus = {
   in_flight: number
   waiting: number
   delayed: number
+  failing: number
   scheduled: number
   next_scheduled_ms: number | null
   held_back: number

@@ -18,7 +18,6 @@ const WITHIN_MS = 10_000
 const STAGES = {
   held_back: 'waits for its key',
   rejected: 'becomes a dead letter',
-  delayed: 'waits for a retry',
   sent: 'not started',
   cancelled: 'cancelled',
 }
@@ -27,13 +26,23 @@ const STAGES = {
 const OUTCOMES = {
   cancelled: 'Cancelled the job. No worker has received it.',
   delivered: 'The job gets no further attempt. A worker has received it, so it may have run or still run.',
-  finished: 'The job was already finished, dead or cancelled.',
+  finished: 'The job was already finished or cancelled.',
+}
+
+/** @type {Record<string, string>} the queries of the lists that have one stage of a state */
+const SELECTIONS = {
+  scheduled: 'state=scheduled&stage=scheduled',
+  retrying: 'state=scheduled&stage=delayed',
 }
 
 /** @type {Record<string, Column<JobInfo>[]>} */
 const DETAILS = {
   waiting: [{ title: 'Due', needs: 'wide', cell: (job) => time(job.due_time ?? job.append_time) }],
   scheduled: [{ title: 'Due', cell: (job) => time(job.due_time) }],
+  retrying: [
+    { title: 'Due', needs: 'wide', cell: (job) => time(job.due_time) },
+    { title: 'Last error', cell: ({ reason }) => clipped(reason ?? '') },
+  ],
   running: [{ title: 'Worker', cell: ({ worker }) => (worker === null ? 'not attached' : stored(worker)) }],
   dead: [
     { title: 'Failed', needs: 'wide', cell: (job) => time(job.append_time) },
@@ -57,6 +66,7 @@ function time(text) {
 export function jobList(state) {
   const container = element('div', { class: 'jobs' }, element('p', { class: 'note' }, 'Loading …'))
   const asked = new URLSearchParams([...address().query].filter(([name]) => ['cursor', 'reason'].includes(name)))
+  const query = `limit=${PAGE_JOBS}&${SELECTIONS[state] ?? `state=${state}`}&${asked}`
   asked.set('state', state)
   return {
     container,
@@ -69,7 +79,7 @@ export function jobList(state) {
       const both = AbortSignal.any([signal, AbortSignal.timeout(WITHIN_MS)])
       try {
         const [page, groups] = await Promise.all([
-          send('GET', `/v1/${path}/jobs?limit=${PAGE_JOBS}&${asked}`, undefined, both).then((answer) => answer.json()),
+          send('GET', `/v1/${path}/jobs?${query}`, undefined, both).then((answer) => answer.json()),
           // A token that may not read the dead letters gets no reasons.
           state === 'dead' ? ask(`${path}/reasons`, signal).catch(() => []) : [],
         ])
@@ -167,21 +177,31 @@ function rows(queue, state, { jobs, next_cursor: next }) {
 function action(queue, { id, stage, payload_preview: preview }) {
   const path = `queues/${encodeURIComponent(queue)}/jobs/${id}`
   if (stage === 'cancelled') return null
-  if (stage === 'dead') {
-    return button('Retry', () => act(() => call('POST', `${path}/retry`).then(() => 'Returned the job to its queue.')))
-  }
-  return button('Cancel', () =>
+  const retry = (/** @type {string} */ title, /** @type {string} */ result) =>
+    button(title, () => act(() => call('POST', `${path}/retry`).then(() => result)))
+  const cancel = button('Cancel', () =>
     dialog({
       title: 'Cancel this job',
       content: [
         element('pre', {}, stored(preview || id)),
-        element('p', {}, 'The job gets no further attempt. An attempt that is running continues.'),
+        element(
+          'p',
+          {},
+          stage === 'dead'
+            ? 'The job leaves this list, and no redrive returns it.'
+            : 'The job gets no further attempt. An attempt that is running continues.',
+        ),
       ],
       verb: 'Discard the job',
       isDestructive: true,
-      submit: async () => OUTCOMES[(await call('POST', `${path}/cancel`)).outcome],
+      async submit() {
+        const { outcome, warning } = await call('POST', `${path}/cancel?include_dead=${stage === 'dead'}`)
+        return warning === undefined ? OUTCOMES[outcome] : 'The job has just become dead. Cancel it in that list.'
+      },
     }),
   )
+  if (stage === 'dead') return [retry('Retry', 'Returned the job to its queue.'), ' ', cancel]
+  return stage === 'delayed' ? [retry('Run now', 'The job is due now.'), ' ', cancel] : cancel
 }
 
 /**

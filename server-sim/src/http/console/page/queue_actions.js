@@ -5,13 +5,10 @@ import { dialog } from './dialog.js'
 import { element } from './elements.js'
 import { SECONDS, checkbox, confirmName, field, input, limit, limitOf, select } from './fields.js'
 import { call } from './server.js'
-import { count, stored } from './text.js'
+import { stored } from './text.js'
 
 /** The most jobs that the workers of a new queue have together. */
 const DEFAULT_WINDOW = 10_000
-
-/** @type {Map<string, number>} that limit for the queues that this page has paused */
-const windows = new Map()
 
 /** @param {string} view where the new queue is shown */
 export function createQueue(view = 'subscriptions') {
@@ -65,31 +62,21 @@ export function deleteQueue(name) {
 }
 
 /** @param {import('./answers.js').SubscriptionDetail} queue */
-export function pauseQueue({ id, max_unacked: before }) {
+export function pauseQueue({ id }) {
   dialog({
     title: ['Pause ', stored(id)],
-    content: [
-      element('p', {}, 'Workers finish the jobs that they have, and receive no others. Appends continue.'),
-      before === DEFAULT_WINDOW
-        ? null
-        : element(
-            'p',
-            { class: 'note' },
-            `This replaces the limit of ${count(before)} jobs at a time. Set it again when you resume.`,
-          ),
-    ],
+    content: element('p', {}, 'Workers finish the jobs that they have started, and start no others. Appends continue.'),
     verb: 'Pause',
     async submit() {
       await call('PATCH', `subscriptions/${encodeURIComponent(id)}`, { max_unacked_records: 0 })
-      windows.set(id, before)
       return ['Paused the queue ', stored(id), '.']
     },
   })
 }
 
-/** @param {string} name */
-export function resumeQueue(name) {
-  const value = String(windows.get(name) ?? DEFAULT_WINDOW)
+/** @param {import('./answers.js').SubscriptionDetail} queue */
+export function resumeQueue({ id: name, max_unacked_before_pause: before }) {
+  const value = String(before ?? DEFAULT_WINDOW)
   dialog({
     title: ['Resume ', stored(name)],
     content: field(

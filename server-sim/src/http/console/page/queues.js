@@ -17,7 +17,8 @@ import { about, age, count, rate, stored } from './text.js'
 /** @type {JobState[]} */
 const STATES = [
   { state: 'waiting', title: 'Waiting', jobs: (status) => status.waiting + status.held_back + status.rejected },
-  { state: 'scheduled', title: 'Scheduled', jobs: (status) => status.scheduled + status.delayed },
+  { state: 'scheduled', title: 'Scheduled', jobs: (status) => status.scheduled },
+  { state: 'retrying', title: 'Retrying', jobs: (status) => status.delayed },
   { state: 'running', title: 'Running', jobs: (status) => status.in_flight },
   { state: 'dead', title: 'Dead', jobs: (status) => status.dead_letters },
 ]
@@ -40,6 +41,7 @@ function condition({ is_paused: isPaused, status }) {
   if (isPaused) return tag('off', 'paused')
   if (status === null) return '?'
   if (status.crashing !== null) return tag('bad', 'loses workers')
+  if (status.failing > 0) return tag('warn', 'jobs keep failing')
   return status.consumers > 0 ? tag('good', 'active') : tag(status.waiting > 0 ? 'warn' : 'off', 'no workers')
 }
 
@@ -51,7 +53,7 @@ function column(of) {
   return {
     title: of.title,
     isNumber: true,
-    needs: of.state === 'scheduled' || of.state === 'running' ? 'wide' : undefined,
+    needs: of.state === 'waiting' || of.state === 'dead' ? undefined : 'wide',
     cell({ name, status }) {
       const text = number(status, of)
       return text === '0' ? text : element('a', { href: link(['queues', name], { state: of.state }) }, text)
@@ -127,7 +129,7 @@ function detail(container, seen, chosen, jobs, history) {
       retriesAll ? button('Retry all', () => redriveSubscription(seen)) : null,
       seen.can_change
         ? [
-            isPaused ? button('Resume', () => resumeQueue(id), 'primary') : button('Pause', () => pauseQueue(seen)),
+            isPaused ? button('Resume', () => resumeQueue(seen), 'primary') : button('Pause', () => pauseQueue(seen)),
             button('Purge', () => purgeQueue(id), 'risky'),
             seen.job_queue ? button('Delete', () => deleteQueue(id), 'risky') : null,
           ]

@@ -4,6 +4,7 @@
 //! costs one entry. All changes go through [`AckWindow::change`], which keeps the indexes and counters in step.
 
 mod joined;
+mod last_errors;
 mod occupied_keys;
 
 pub(super) use joined::Joined;
@@ -12,10 +13,11 @@ use super::ConsumerId;
 use super::cancellations::Cancellations;
 use super::key_order::{KeyHash, KeyOrder};
 use super::part::Part;
-use super::record_state::{RecordState, Stage};
+use super::record_state::{FAILING_ATTEMPTS, RecordState, Stage};
 use super::schedule::{Rank, Schedule};
 use hstream_store::Lsn;
 use joined::JoinedRecords;
+use last_errors::LastErrors;
 use occupied_keys::OccupiedKey;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -82,6 +84,7 @@ pub(super) struct AckWindow {
     pub(super) schedule: Schedule,
     /// The records that are not delivered any more. They have a slot only while a consumer holds them.
     pub(super) cancelled: Cancellations,
+    pub(super) errors: LastErrors,
     joined: JoinedRecords,
     /// The waiting parts of [`Queue::Others`] and of [`Queue::Retries`].
     waiting: BTreeSet<Part>,
@@ -98,6 +101,8 @@ pub(super) struct AckWindow {
     /// The changes of the consumers' loads that the subscription has not accounted for yet.
     load_changes: Vec<(ConsumerId, i64)>,
     records: [u64; Stage::COUNT],
+    /// The number of records that are not rejected, by their failed attempts. The last entry includes those with more.
+    by_failed_attempts: [u64; FAILING_ATTEMPTS as usize + 1],
     /// The queues of the keys. Empty unless the order is strict or the keys are paced.
     order: KeyOrder,
     occupied: HashMap<KeyHash, OccupiedKey>,
@@ -116,6 +121,7 @@ impl AckWindow {
             slots: BTreeMap::new(),
             schedule: Schedule::default(),
             cancelled: Cancellations::default(),
+            errors: LastErrors::default(),
             joined: JoinedRecords::default(),
             waiting: BTreeSet::new(),
             retries: BTreeSet::new(),
@@ -126,6 +132,7 @@ impl AckWindow {
             loads: BTreeMap::new(),
             load_changes: Vec::new(),
             records: [0; Stage::COUNT],
+            by_failed_attempts: Default::default(),
             order: KeyOrder::default(),
             occupied: HashMap::new(),
             position: done,
@@ -159,13 +166,19 @@ impl AckWindow {
         self.records[stage as usize]
     }
 
+    /// Returns the number of records with at least this many failed attempts, which is at most [`FAILING_ATTEMPTS`].
+    pub(super) fn records_that_failed(&self, attempts: u32) -> u64 {
+        self.by_failed_attempts.iter().skip(attempts as usize).sum()
+    }
+
     pub(super) fn parts(&self) -> usize {
         self.slots.len()
     }
 
     /// Returns the approximate memory use.
     pub(super) fn bytes(&self) -> usize {
-        self.slots.len() * PART_BYTES + self.order.bytes() + self.schedule.bytes() + self.joined.bytes()
+        let records = self.slots.len() * PART_BYTES + self.schedule.bytes() + self.joined.bytes();
+        records + self.order.bytes() + self.errors.bytes()
     }
 
     /// Returns the last batch that has a record in the window.
@@ -450,6 +463,7 @@ impl AckWindow {
             cancelled.into_iter().for_each(|record| self.discard(record));
         } else {
             self.joined.remove(part);
+            self.errors.remove(lsn, &among);
             self.note_history(lsn);
             self.unblock_after(lsn, among);
         }
@@ -514,6 +528,10 @@ impl AckWindow {
         let change = if enters { records.cast_signed() } else { -records.cast_signed() };
         let in_stage = &mut self.records[state.stage as usize];
         *in_stage = in_stage.saturating_add_signed(change);
+        if state.stage != Stage::Rejected {
+            let failed = &mut self.by_failed_attempts[state.failed_attempts().min(FAILING_ATTEMPTS) as usize];
+            *failed = failed.saturating_add_signed(change);
+        }
         if state.stage == Stage::Waiting && state.is_retry {
             self.due_retries = self.due_retries.saturating_add_signed(change);
         }

@@ -15,6 +15,7 @@ use hstream_store::{GapKind, NewBatch, ReadChunk, ShardId, StoredBatch};
 use hstreamdb_proto::api::{CompressionType, HStreamRecord, RecordId};
 use hstreamdb_proto::directives;
 use prost::Message as _;
+use std::collections::HashMap;
 use std::sync::Arc;
 use tonic::Code;
 
@@ -87,6 +88,20 @@ pub(super) async fn create_hidden_shard(streams: &Streams, source: &Stream) -> R
 /// Returns the id that an encoded copy has in the subscription's stream.
 pub(in crate::subscription) fn original_id(copy: &Bytes) -> Option<RecordId> {
     HStreamRecord::decode(copy.clone()).ok()?.header?.attributes.get(ORIGINAL_ID)?.parse().ok()
+}
+
+/// Returns the id that a dead letter has in `source`, if it belongs to this subscription.
+pub(in crate::subscription) fn origin_of_letter(
+    attributes: &HashMap<String, String>,
+    subscription: &str,
+    source: &Stream,
+) -> Option<RecordId> {
+    if attributes.get(SUBSCRIPTION)? != subscription {
+        return None;
+    }
+    // If a copy has failed again, the first attribute names a hidden shard.
+    let mut ids = [RECORD_ID, ORIGINAL_ID].into_iter().filter_map(|name| attributes.get(name)?.parse().ok());
+    ids.find(|id: &RecordId| source.shard(id.shard_id).is_some())
 }
 
 /// A dead letter that has not returned yet.
@@ -162,16 +177,13 @@ impl Selector {
 
     /// Restores the attributes of a dead letter. Returns `None` for any other record, and for a dead letter of an
     /// earlier subscription of this name to another stream.
-    fn letter(&self, id: RecordId, encoded: &Bytes) -> Option<Letter> {
+    pub(super) fn letter(&self, id: RecordId, encoded: &Bytes) -> Option<Letter> {
         let mut copy = HStreamRecord::decode(encoded.clone()).ok()?;
         let attributes = &mut copy.header.as_mut()?.attributes;
-        if *attributes.get(SUBSCRIPTION)? != self.subscription || self.cursor.has_returned(id) {
+        if self.cursor.has_returned(id) {
             return None;
         }
-        // If a copy has failed again, the first attribute names a hidden shard.
-        let mut ids =
-            [RECORD_ID, ORIGINAL_ID].into_iter().filter_map(|name| attributes.get(name)?.parse().ok());
-        let original = ids.find(|id: &RecordId| self.source.shard(id.shard_id).is_some())?;
+        let original = origin_of_letter(attributes, &self.subscription, &self.source)?;
         let attempts = attributes.get(DELIVERIES).and_then(|text| text.parse().ok()).unwrap_or(0);
         let reason =
             attributes.get(REASON).map(|text| directives::reason(text).to_string()).unwrap_or_default();

@@ -1,4 +1,5 @@
-//! The position up to which a subscription's dead letters have been redriven, and the later ones that were retried.
+//! The position up to which a subscription's dead letters have been redriven, and the later ones that were retried or
+//! cancelled.
 //!
 //! It belongs to the subscription's name, as the dead letters do, and lasts as long as the dead-letter stream.
 
@@ -14,7 +15,7 @@ use tonic::Code;
 
 /// Prefix of all cursors. The id of the dead-letter stream and the subscription's name follow.
 const CURSORS: &str = "redriven/";
-/// Follows the key of a cursor, for the retried dead letters. Release 0.8 only removes this key.
+/// Follows the key of a cursor, for the retried and cancelled dead letters. Release 0.8 only removes this key.
 const RETRIED: &str = "/retried";
 /// Maximum number of those. They take up to 50 bytes each.
 const MAX_RETRIED: usize = 10_000;
@@ -43,26 +44,24 @@ impl Cursor {
         Ok(Cursor { key, next, retried })
     }
 
-    /// Returns whether a dead letter was redriven or retried.
+    /// Returns whether a dead letter was redriven, retried or cancelled.
     pub(super) fn has_returned(&self, id: RecordId) -> bool {
         id.batch_id < self.next(id.shard_id)
             || self.retried.contains(&(id.shard_id, id.batch_id, id.batch_index))
     }
 
-    /// Encodes the retried dead letters with one more, and without those that a redrive or a trim has passed.
-    pub(super) fn encode_retried(&self, id: RecordId, log: &dyn LogStore) -> Result<(String, Bytes)> {
-        let refusal = |text: String| Err(ServerError::plain(Code::FailedPrecondition, text));
-        if self.has_returned(id) {
-            return refusal(format!("dead letter {id} has already been retried"));
-        }
+    /// Encodes the retried dead letters with `ids`, and without those that a redrive or a trim has passed.
+    pub(super) fn encode_retried(&self, ids: &[RecordId], log: &dyn LogStore) -> Result<(String, Bytes)> {
         let mut retried = self.retried.clone();
         retried.retain(|&(shard, lsn, _)| lsn >= self.next(shard).max(log.trim_point(shard).unwrap_or(0)));
         if retried.len() >= MAX_RETRIED {
-            return refusal(format!(
-                "{MAX_RETRIED} dead letters were retried one by one; redrive the others, or trim the dead-letter stream"
-            ));
+            let text = format!(
+                "{MAX_RETRIED} dead letters were retried or cancelled one by one; redrive the others, or trim the \
+                 dead-letter stream"
+            );
+            return Err(ServerError::plain(Code::FailedPrecondition, text));
         }
-        retried.insert((id.shard_id, id.batch_id, id.batch_index));
+        retried.extend(ids.iter().map(|id| (id.shard_id, id.batch_id, id.batch_index)));
         encode(format!("{}{RETRIED}", self.key), &retried)
     }
 

@@ -10,7 +10,7 @@
 //! | `copy` | selects the dead letters and writes their copies |
 //! | `count` | counts the dead letters that a redrive would return |
 //! | `cursor` | the stored position in the dead-letter stream |
-//! | `list`, `retry` | list the dead letters, and return one of them |
+//! | `list`, `retry` | list and search the dead letters, and return or exclude one of them |
 //! | `retire` | removes the hidden streams |
 
 mod copy;
@@ -20,7 +20,7 @@ mod list;
 mod retire;
 mod retry;
 
-pub(super) use copy::original_id;
+pub(super) use copy::{origin_of_letter, original_id};
 
 use super::definition::Definition;
 use super::entries::{Entry, Phase};

@@ -1,4 +1,4 @@
-//! Returns one dead letter to its subscription.
+//! Returns one dead letter to its subscription, or excludes it from redrives.
 
 use super::copy::{Selector, create_hidden_shard};
 use super::cursor::Cursor;
@@ -19,8 +19,7 @@ impl Subscriptions {
     /// # Errors
     /// NOT_FOUND if the subscription has no such dead letter, FAILED_PRECONDITION if it has been returned before, and
     /// the errors of [`Subscriptions::redrive`].
-    #[doc(hidden)]
-    pub async fn retry_job(
+    pub(in crate::subscription) async fn retry_letter(
         self: &Arc<Self>,
         id: &str,
         letter: RecordId,
@@ -31,6 +30,35 @@ impl Subscriptions {
         authorise(&dead_letters.name)?;
         let this = self.clone();
         in_task(async move { this.retry_now(&entry, &claim, &dead_letters, letter).await }).await
+    }
+
+    /// Excludes dead letters from redrives. Returns false, and changes nothing, if one of them has returned.
+    pub(in crate::subscription) async fn exclude_letters(
+        self: &Arc<Self>,
+        id: &str,
+        letters: Vec<RecordId>,
+    ) -> Result<bool> {
+        let (entry, claim) = self.to_change(id).await?;
+        let dead_letters = self.dead_letter_stream(&entry.definition()).await?;
+        let this = self.clone();
+        in_task(async move {
+            let _guard = entry.operation_lock.lock().await;
+            let definition = this.settled_definition(&entry, &claim).await?;
+            let cursor = Cursor::read(&*this.meta, dead_letters.id, &definition.id).await?;
+            if letters.iter().any(|letter| cursor.has_returned(*letter)) {
+                return Ok(false);
+            }
+            let mark = cursor.encode_retried(&letters, &*this.log)?;
+            this.ownership.write(&claim, &*this.meta, vec![mark]).await.map_err(|error| {
+                let text = format!(
+                    "the dead job may have been cancelled; repeat the call: {}",
+                    ServerError::from(error)
+                );
+                ServerError::plain(Code::Unavailable, text)
+            })?;
+            Ok(true)
+        })
+        .await
     }
 
     async fn retry_now(
@@ -52,7 +80,11 @@ impl Subscriptions {
         dead_letters.shard(id.shard_id).ok_or_else(unknown)?;
         let stored = self.batch_of_job(id).await?.ok_or_else(unknown)?;
         let cursor = Cursor::read(&*self.meta, dead_letters.id, &definition.id).await?;
-        let mark = cursor.encode_retried(id, &*self.log)?;
+        if cursor.has_returned(id) {
+            let text = format!("dead letter {id} has already been retried or cancelled");
+            return Err(ServerError::plain(Code::FailedPrecondition, text));
+        }
+        let mark = cursor.encode_retried(&[id], &*self.log)?;
         let selector = Selector::new(&self.streams, &definition, cursor)?;
         let unpacked = Unpacked::open_aside(stored).await.map_err(|_| unknown())?;
         let letter =

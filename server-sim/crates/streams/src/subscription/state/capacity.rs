@@ -119,6 +119,7 @@ impl State {
     /// Returns whether a consumer for which a message was prepared may still receive records of the shard.
     pub(super) fn may_receive(&self, id: ShardId, to: ConsumerId, now: Instant) -> bool {
         self.is_receiver(id, to)
+            && self.rules.max_unacked > 0
             && self.consumers.get(&to).is_some_and(|consumer| !consumer.suspended)
             && !self.is_held_up(id, now)
     }

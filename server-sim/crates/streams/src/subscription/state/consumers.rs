@@ -182,7 +182,7 @@ impl State {
     /// they do not wait for that. Only crashing records then back off, with `backoff_on_lost_worker`.
     fn end_lease(&mut self, id: ConsumerId, now: Instant) {
         let departure = self.departure(id, false);
-        let redelivers = self.queue.job_queue || self.leases.get(id).is_some_and(|lease| lease.redelivers);
+        let redelivers = self.redelivers_at_lease_end(id);
         let at_once = redelivers || self.rules.redeliver_on_disconnect;
         let queue = self.queue;
         self.log_crashing(id, departure);
@@ -221,6 +221,10 @@ impl State {
         self.must_save = true;
     }
 
+    pub(super) fn redelivers_at_lease_end(&self, id: ConsumerId) -> bool {
+        self.queue.job_queue || self.leases.get(id).is_some_and(|lease| lease.redelivers)
+    }
+
     fn end_call(&mut self, id: ConsumerId, reason: &str, now: Instant) {
         if let Some(outbox) = self.consumers.get(&id).map(|consumer| consumer.outbox.clone()) {
             self.remove(id, now);
@@ -257,6 +261,7 @@ impl State {
     fn departure(&self, id: ConsumerId, orderly: bool) -> Departure {
         Departure {
             orderly,
+            was_stopping: self.leases.get(id).is_some_and(|lease| lease.is_stopping),
             single_record: self.started_by(id) == 1,
             max_deliveries: self.rules.max_deliveries,
         }

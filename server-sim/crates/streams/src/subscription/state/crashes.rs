@@ -32,7 +32,7 @@ impl State {
     /// Logs the crashing records that a consumer was running. Call this before its records are changed.
     pub(super) fn log_crashing(&self, id: ConsumerId, departure: Departure) {
         let mut parts = Vec::new();
-        for (shard_id, shard) in self.shards.iter().filter(|_| !departure.orderly) {
+        for (shard_id, shard) in self.shards.iter().filter(|_| departure.is_loss()) {
             for (lsn, indexes, state) in shard.window.held_by(id) {
                 let departed = state.departed(departure);
                 if departed.is_crashing() && departed.lost_workers > state.lost_workers {

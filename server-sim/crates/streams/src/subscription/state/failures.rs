@@ -4,13 +4,19 @@ use super::State;
 use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::Change;
 use crate::subscription::record_state::{RecordState, Stage};
+use hstream_store::memory::scaled;
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::id_runs::Run;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// The memory for the last errors of a subscription. Further errors are not kept.
+pub(super) const MAX_ERROR_BYTES: usize = 8 << 20;
+
+static TIMED_OUT: LazyLock<Arc<str>> = LazyLock::new(|| "the attempt has reached the ack timeout".into());
 
 /// The end of an attempt that did not succeed.
 #[derive(Debug, Clone, Copy)]
@@ -20,6 +26,8 @@ pub(super) struct Failure<'a> {
     pub(super) delay: Option<Duration>,
     /// Whether the records go to the dead-letter stream even if they have attempts left.
     pub(super) is_final: bool,
+    /// Whether the attempt has reached its deadline.
+    pub(super) is_timeout: bool,
     pub(super) reason: Option<&'a Arc<str>>,
 }
 
@@ -52,19 +60,18 @@ impl State {
         reason: Option<&Arc<str>>,
         now: Instant,
     ) {
-        let failure = Failure { at: now, delay, is_final: false, reason };
+        let failure = Failure { at: now, delay, is_final: false, is_timeout: false, reason };
         self.fail_run(id, run, failure, |state, current| state.may_run_at(id, run, current));
     }
 
     /// Sends records to the dead-letter stream. Like an acknowledgement, this is valid from any consumer.
     pub(super) fn reject(&mut self, id: ConsumerId, run: Run, reason: Option<&Arc<str>>, now: Instant) {
         let is_fenced = self.queue.strict_order && self.kind_of(id).fences_outcomes();
-        self.fail_run(id, run, Failure { at: now, delay: None, is_final: true, reason }, |state, current| {
-            match current.stage {
-                Stage::Rejected => false,
-                Stage::Blocked => state.is_unkeyed(run, current),
-                _ => !is_fenced || state.may_settle(id, run, current),
-            }
+        let failure = Failure { at: now, delay: None, is_final: true, is_timeout: false, reason };
+        self.fail_run(id, run, failure, |state, current| match current.stage {
+            Stage::Rejected => false,
+            Stage::Blocked => state.is_unkeyed(run, current),
+            _ => !is_fenced || state.may_settle(id, run, current),
         });
     }
 
@@ -117,9 +124,25 @@ impl State {
             Some(delay) => state.failed(Stage::Delayed, Some(failure.at + delay)),
             None => state.failed(Stage::Rejected, None),
         };
+        self.note_error(id, lsn, indexes.clone(), failure);
         self.change_window(id, |window| window.change(lsn, indexes, |_, _| Change::To(failed)));
         // The dispatcher has to look again, for the rejection and for the room in the window.
         (self.must_save, self.sent) = (true, true);
+    }
+
+    /// Replaces the last error of some records. Without memory for the new one, they have none.
+    fn note_error(&mut self, id: ShardId, lsn: Lsn, indexes: Range<u32>, failure: Failure<'_>) {
+        let max_bytes = scaled(MAX_ERROR_BYTES) / self.shards.len().max(1);
+        let Some(shard) = self.shards.get_mut(&id) else { return };
+        let errors = &mut shard.window.errors;
+        errors.remove(lsn, &indexes);
+        let error = if failure.is_timeout { failure.reason.or(Some(&TIMED_OUT)) } else { failure.reason };
+        if let Some(error) = error
+            && errors.bytes() < max_bytes
+            && self.memory.has_room()
+        {
+            errors.insert(lsn, indexes, error.clone());
+        }
     }
 
     fn warn_without_dead_letter_stream(&mut self) {

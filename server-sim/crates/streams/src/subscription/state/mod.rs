@@ -31,6 +31,7 @@ mod waits;
 mod workloads;
 
 pub(super) use attached::ConsumerSettings;
+pub(super) use open_jobs::OpenJob;
 pub(super) use progress::Progress;
 pub(super) use redelivery::Redelivery;
 pub(super) use settling::Sender;
@@ -261,6 +262,10 @@ impl State {
             }
         }
         self.prepare_delivery_limit(rules.max_deliveries);
+        // On other subscriptions, later records could overtake the recalled ones after a short pause.
+        if rules.max_unacked == 0 && self.queue.shared {
+            self.shards.keys().for_each(|id| self.recall(*id, |_| true));
+        }
         self.shares.resize(rules.max_unacked);
         self.rules = rules;
         self.reassigned(Vec::new(), now);

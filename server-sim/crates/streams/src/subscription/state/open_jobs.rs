@@ -1,14 +1,15 @@
-//! Describes and cancels single records, whether they are in a window, in a schedule or unread.
+//! Describes, cancels and resumes single records, whether they are in a window, in a schedule or unread.
 
 use super::State;
 use crate::error::{Code, Result, ServerError};
+use crate::subscription::ack_window::Change;
 use crate::subscription::cancellations::{Cancellations, UnsavedPage};
 use crate::subscription::part::Part;
-use crate::subscription::record_state::{RecordState, Stage};
+use crate::subscription::record_state::{RecordState, Stage, WORKER_LOST};
 use crate::subscription::schedule::DueTally;
 use hstream_store::memory::scaled;
 use hstream_store::{Lsn, ShardId};
-use hstreamdb_proto::management::{CancelJobResponse, JobState};
+use hstreamdb_proto::management::JobState;
 use tokio::time::Instant;
 
 /// The memory for the cancellations of a subscription, and the approximate use of one.
@@ -25,6 +26,7 @@ pub(in crate::subscription) struct OpenJob<'a> {
     pub(in crate::subscription) attempts: u32,
     pub(in crate::subscription) due_ms: Option<u64>,
     pub(in crate::subscription) worker: Option<&'a str>,
+    pub(in crate::subscription) last_error: Option<&'a str>,
 }
 
 /// Returns the first record in the wanted state, or the one at which the search stops.
@@ -35,6 +37,17 @@ fn search(records: impl Iterator<Item = (Part, JobState)>, wanted: JobState) -> 
 }
 
 impl State {
+    /// Returns the state of a record of a window.
+    pub(super) fn state_of(&self, id: ShardId, record: Part) -> Option<RecordState> {
+        let (_, state) = self.shards.get(&id)?.window.among(record.lsn, record.indexes()).next()?;
+        Some(state)
+    }
+
+    /// Returns the position before which all records of a shard are settled.
+    pub(in crate::subscription) fn first_open(&self, id: ShardId) -> Option<Part> {
+        Some(Part::start_of(self.shards.get(&id)?.window.committed().saturating_add(1)))
+    }
+
     /// Without consumers, nothing acts on a deadline, so the stage alone does not tell the state.
     pub(super) fn job_state(&self, state: RecordState, now: Instant) -> JobState {
         let is_ahead = state.deadline > Some(now);
@@ -63,12 +76,13 @@ impl State {
         let window = &shard.window;
         let due = Some(due_ms).filter(|ms| *ms > 0);
         let is_cancelled = window.cancelled.contains(record);
-        let Some((_, current)) = window.among(record.lsn, record.indexes()).next() else {
+        let Some(current) = self.state_of(id, record) else {
             let is_unread = record >= shard.first_new() && !self.early.contains(id, record);
             let state = self.job_state_by_time(due_ms, now);
             let stage = if state == JobState::Scheduled { "scheduled" } else { "waiting" };
             let is_open = !is_cancelled && (is_unread || window.schedule.is_open(record));
-            return is_open.then_some(OpenJob { state, stage, attempts: 0, due_ms: due, worker: None });
+            let job = OpenJob { state, stage, attempts: 0, due_ms: due, worker: None, last_error: None };
+            return is_open.then_some(job);
         };
         let state = self.job_state(current, now);
         let stage = match (state, current.stage) {
@@ -88,17 +102,18 @@ impl State {
             attempts: current.attempts,
             due_ms: delayed_until.map(|at| self.clock.ms_at(at)).or(due),
             worker: self.consumers.get(&current.holder).map(|consumer| consumer.settings.name.as_str()),
+            last_error: if current.lost_workers > 0 { Some(WORKER_LOST) } else { window.errors.get(record) },
         })
     }
 
     /// Returns the first position from `from` on that may have a record in this state. `find_unread` does the same
-    /// for the unread records.
+    /// for the unread records. Without it, only the window is searched.
     pub(in crate::subscription) fn find_job_from(
         &self,
         id: ShardId,
         from: Part,
         wanted: JobState,
-        find_unread: impl FnOnce(Part) -> Option<Part>,
+        find_unread: Option<impl FnOnce(Part) -> Option<Part>>,
         now: Instant,
     ) -> Option<Part> {
         let shard = self.shards.get(&id)?;
@@ -114,6 +129,7 @@ impl State {
             window.parts_from(from).map(|(lsn, indexes, state)| (Part { lsn, first: indexes.start }, state));
         let parts = begun.chain(later).map(|(record, state)| (record, self.job_state(state, now)));
         let part = in_window.then(|| search(parts, wanted)).flatten();
+        let Some(find_unread) = find_unread else { return part };
         let ranks = window.schedule.records_from(from).map(|one| one.rank);
         let earlier = ranks.take_while(|rank| in_schedule && part.is_none_or(|part| rank.record < part));
         let scheduled =
@@ -122,20 +138,23 @@ impl State {
     }
 
     /// Cancels a stored record. One that a consumer holds keeps its key until the consumer is done with it.
+    ///
+    /// Returns whether a consumer may have received it, or `None` if it is settled.
     pub(in crate::subscription) fn cancel(
         &mut self,
         id: ShardId,
         record: Part,
         due_ms: u64,
         now: Instant,
-    ) -> Result<CancelJobResponse> {
+    ) -> Result<Option<bool>> {
         if let Some(reason) = &self.ended {
             return Err(reason.clone());
         }
         let count: usize = self.shards.values().map(|shard| shard.window.cancelled.count()).sum();
         let state = self.open_job(id, record, due_ms, now).map(|job| job.state);
+        let current = self.state_of(id, record);
         let (Some(state), Some(shard)) = (state, self.shards.get_mut(&id)) else {
-            return Ok(CancelJobResponse { was_delivered: false, was_finished: true });
+            return Ok(None);
         };
         // The oldest job is exempt, because cancelling it frees the others.
         let is_oldest = record.lsn <= shard.window.committed().saturating_add(1);
@@ -147,7 +166,6 @@ impl State {
             );
             return Err(ServerError::plain(Code::FailedPrecondition, text));
         }
-        let current = shard.window.among(record.lsn, record.indexes()).next().map(|(_, current)| current);
         let was_delivered = current
             .is_some_and(|current| current.deliveries > 0 || current.attempts > 0 || current.is_retry)
             || self.claims.has_record(id, record)
@@ -161,7 +179,16 @@ impl State {
             self.recall(id, |holder| holder == sent.holder);
         }
         self.note(id);
-        Ok(CancelJobResponse { was_delivered, was_finished: false })
+        Ok(Some(was_delivered))
+    }
+
+    /// Makes a delayed record due. Returns false if it is not delayed.
+    pub(in crate::subscription) fn end_delay(&mut self, id: ShardId, record: Part) -> bool {
+        let end = |_, state: RecordState| match state.stage {
+            Stage::Delayed => Change::To(state.waiting()),
+            _ => Change::Keep,
+        };
+        self.change_window(id, |window| window.change(record.lsn, record.indexes(), end)) > 0
     }
 
     /// Applies the stored cancellations of a shard, which can be newer than its snapshot.

@@ -14,8 +14,7 @@ use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Under strict order, an attempt does not time out while its consumer has a lease but has been silent for this long.
-/// The consumer may be unable to extend the deadline, and does not know yet that it must stop.
+/// A consumer with a lease that has been silent for this long may be unable to extend its deadlines.
 const MAX_SILENCE: Duration = Duration::from_millis(500);
 /// One read for redeliveries covers at most this many batches, and is planned from at most this many parts.
 const MAX_READ_AHEAD_BATCHES: u64 = 256;
@@ -73,8 +72,7 @@ impl State {
     ) {
         let holder = self.consumers.get(&state.holder);
         let lease = self.leases.get(state.holder).filter(|_| self.leases.is_running(state.holder));
-        let is_silent =
-            self.queue.strict_order && lease.is_some_and(|lease| lease.heard_at + MAX_SILENCE < now);
+        let is_silent = lease.is_some_and(|lease| lease.heard_at + MAX_SILENCE < now);
         let is_in_outbox =
             state.message != NO_MESSAGE && holder.is_some_and(|holder| !holder.outbox.took(state.message));
         let deadline = match state.stage {
@@ -84,19 +82,15 @@ impl State {
             Stage::Started if is_in_outbox && self.is_only_receiver(id, state.holder) => {
                 Some(now + self.rules.ack_timeout)
             }
-            Stage::Started if is_silent => Some(now + MAX_SILENCE / 2),
+            Stage::Started if is_silent && self.lease_decides(state.holder) => Some(now + MAX_SILENCE / 2),
             _ if state.has_run() => {
                 // Records that have waited for these may be due now.
                 self.sent |= self.stops.holds(id, state.holder);
                 let at = state.deadline.unwrap_or(now);
                 let reason = state.loss_reason(self.queue.job_queue).map(Into::into);
-                return self.fail(
-                    id,
-                    lsn,
-                    indexes,
-                    state,
-                    Failure { at, delay: None, is_final: false, reason: reason.as_ref() },
-                );
+                let failure =
+                    Failure { at, delay: None, is_final: false, is_timeout: true, reason: reason.as_ref() };
+                return self.fail(id, lsn, indexes, state, failure);
             }
             _ => None,
         };
@@ -109,6 +103,14 @@ impl State {
                 |_, current| if current == state { Change::To(next) } else { Change::Keep },
             )
         });
+    }
+
+    /// Returns whether the attempts of a silent consumer last until it is heard again or its lease ends.
+    ///
+    /// Under strict order, it does not know yet that it must stop. Otherwise a timeout would hide its crash, and its
+    /// records would all use up their attempts alike.
+    fn lease_decides(&self, holder: ConsumerId) -> bool {
+        self.queue.strict_order || self.has_dead_letter_stream() || self.redelivers_at_lease_end(holder)
     }
 
     /// Returns whether a redelivery of a shard's records would go to this consumer again.

@@ -81,7 +81,7 @@ impl State {
         }
         if !self.has_dead_letter_stream() {
             // It was removed from the policy meanwhile. Records are never dropped.
-            let failure = Failure { at: now, delay: None, is_final: true, reason: None };
+            let failure = Failure { at: now, delay: None, is_final: true, is_timeout: false, reason: None };
             while let Some(one) = self.rejections.queue.pop_front() {
                 for (indexes, state) in self.still_rejected(&one).collect::<Vec<_>>() {
                     self.fail(one.shard, one.lsn, indexes, state, failure);
@@ -115,6 +115,12 @@ impl State {
                 None => self.rejections.finished += 1,
             }
         }
+    }
+
+    /// Returns whether the dead letter of a record may be on its way to the store.
+    pub(in crate::subscription) fn is_dead_lettering(&self, id: ShardId, record: Part) -> bool {
+        let is_rejected = self.state_of(id, record).is_some_and(|state| state.stage == Stage::Rejected);
+        is_rejected && self.rejections.taken > 0
     }
 
     /// Returns the number of rejections so far.

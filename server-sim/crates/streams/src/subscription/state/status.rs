@@ -2,7 +2,7 @@
 
 use super::State;
 use crate::subscription::part::Part;
-use crate::subscription::record_state::{RecordState, Stage};
+use crate::subscription::record_state::{RecordState, Stage, failing_attempts};
 use crate::subscription::schedule::Rank;
 use crate::subscription::shard::Shard;
 use crate::subscription::status::{Blocker, WindowCounts, WindowStatus};
@@ -32,8 +32,10 @@ impl State {
     }
 
     pub(in crate::subscription) fn status(&self, now: Instant) -> WindowStatus {
+        let attempts = failing_attempts(self.rules.max_deliveries);
         let mut status = WindowStatus {
             counts: self.counts(),
+            failing: self.shards.values().map(|shard| shard.window.records_that_failed(attempts)).sum(),
             consumers: self.consumer_count(),
             consumers_without_shard: self.consumers_without_shard(),
             awaits_former: self.leases.awaits_former()
@@ -133,8 +135,7 @@ impl State {
     }
 
     fn as_blocker(&self, id: ShardId, record: Part, held_back: u64, now: Instant) -> Option<Blocker> {
-        let shard = self.shards.get(&id)?;
-        let (_, state) = shard.window.among(record.lsn, record.first..record.first + 1).next()?;
+        let state = self.state_of(id, record)?;
         let is_due = state.stage == Stage::Delayed && state.deadline.is_some_and(|due| due <= now);
         let state = if is_due || self.is_freed_job(state, now) { state.waiting() } else { state };
         Some(Blocker {

@@ -57,6 +57,7 @@ impl State {
     pub(super) fn begin_stop(&mut self, id: ConsumerId, now: Instant) {
         let Some(consumer) = self.consumers.get_mut(&id) else { return };
         (consumer.suspended, consumer.waiting) = (true, None);
+        self.leases.note_stop(id);
         let is_resuming = consumer.is_resuming;
         let needs_hold = |lanes: &Lanes| *lanes == Lanes::Shards || !self.queue.strict_order;
         if let Some(lanes) = consumer.workload.backlog.filter(needs_hold).filter(|_| !self.queue.shared) {

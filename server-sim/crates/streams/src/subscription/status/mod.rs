@@ -82,6 +82,8 @@ pub(super) struct WindowStatus {
     pub(super) crashing: Option<(Blocker, u32)>,
     /// Whether other records have lost as many.
     pub(super) is_crash_ambiguous: bool,
+    /// The number of records that keep failing.
+    pub(super) failing: u64,
     /// The delayed and scheduled records that are the most likely to expire before they are due.
     pub(super) longest_waits: Vec<(ShardId, Rank)>,
     /// The records of stored windows that were removed. The next owner adds them to the subscription's total.
@@ -177,6 +179,7 @@ impl Subscriptions {
             blocking_record: self.described(blocker, request).await,
             crashing_record: self.described(crashing, request).await,
             lost_workers: lost_workers.unwrap_or(0),
+            failing_records: window.failing,
             consumers_without_shard: u32::try_from(window.consumers_without_shard).unwrap_or(u32::MAX),
             consumers: u32::try_from(consumers).unwrap_or(u32::MAX),
             in_flight_records: counts.in_flight,

@@ -95,6 +95,11 @@ pub(super) fn explain(
         );
         reasons.push(("expires_before_due", text));
     }
+    if status.failing_records > 0 {
+        let verb = if status.failing_records == 1 { "keeps" } else { "keep" };
+        let text = format!("{} {verb} failing.", counted(status.failing_records, "record"));
+        reasons.push(("records_failing", text));
+    }
     let timed = [
         ("delayed", status.delayed_records, status.next_due_ms),
         ("scheduled", status.scheduled_records, status.next_scheduled_ms),

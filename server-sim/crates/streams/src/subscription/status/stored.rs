@@ -6,7 +6,7 @@ use crate::subscription::definition::Definition;
 use crate::subscription::key_order::{self, KeyHash, KeyOrder};
 use crate::subscription::live::read_checkpoints;
 use crate::subscription::part::Part;
-use crate::subscription::record_state::Stage;
+use crate::subscription::record_state::{Stage, failing_attempts};
 use crate::subscription::registry::Subscriptions;
 use crate::subscription::schedule::{ListHead, Rank};
 use crate::subscription::snapshot::{OpenRecords, Snapshot};
@@ -72,6 +72,7 @@ impl Subscriptions {
         let mut status = WindowStatus::default();
         let mut budget = ReadBudget::default();
         let now_ms = now_ms();
+        let failing_attempts = failing_attempts(definition.policy.max_deliveries);
         status.counts.is_window_full = definition.max_unacked() == 0;
         for (shard, (snapshot, _)) in snapshots {
             let Ok(first_stored) = self.log.trim_point(shard) else { continue };
@@ -90,6 +91,9 @@ impl Subscriptions {
                     .map(|rank| (shard, rank)),
             );
             for records in &open {
+                if records.attempts >= failing_attempts && records.rejected.is_none() {
+                    status.failing += records.indexes.len() as u64;
+                }
                 match stage_of(records, now_ms) {
                     Stage::Rejected => status.counts.rejected += records.indexes.len() as u64,
                     Stage::Delayed => {

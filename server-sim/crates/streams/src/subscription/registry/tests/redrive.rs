@@ -4,7 +4,7 @@ use super::*;
 use crate::subscription::Position;
 use futures::{StreamExt as _, stream};
 use hstream_records::encoder::Batch;
-use hstream_store::now_ms;
+use hstream_store::{NewBatch, now_ms};
 use hstream_testkit::HANG_TIMEOUT;
 use hstreamdb_proto::api::{BatchHStreamRecords, HStreamRecord, HStreamRecordHeader, RecordId};
 use prost::Message as _;
@@ -81,6 +81,29 @@ impl Queue {
 
     fn hidden_streams(&self) -> usize {
         self.side.streams.with_prefix(".").len()
+    }
+}
+
+#[tokio::test]
+async fn a_search_that_reaches_its_limit_does_not_call_the_job_finished() {
+    let queue = Queue::open().await;
+    let log = queue.store.log();
+    let mut job = Batch::default();
+    job.push(&HStreamRecord::default());
+    log.append(queue.source.shards[0].id, job.finish()).await.unwrap();
+    queue.take(&mut queue.attach("a").await).await;
+    let id = queue.id().parse().unwrap();
+    let subscriptions = &queue.side.subscriptions;
+    assert_eq!(subscriptions.get_job("sub", id, |_| true).await.unwrap(), None);
+
+    // Each of these batches uses the records of a whole page.
+    for _ in 0..11 {
+        let batch = NewBatch { bytes: "x".into(), records: 200_000, producer: None };
+        log.append(queue.dead.shards[0].id, batch).await.unwrap();
+    }
+    let of_get = subscriptions.get_job("sub", id, |_| true).await.unwrap_err();
+    for refusal in [of_get, subscriptions.cancel_job("sub", id, true, |_| Ok(())).await.unwrap_err()] {
+        assert!(refusal.to_string().contains("too many dead letters"), "{refusal}");
     }
 }
 

@@ -15,6 +15,7 @@ const BACKOFF: QueueSettings = QueueSettings {
     shared: false,
     job_queue: false,
     backoff_on_lost_worker: false,
+    max_unacked_before_pause: None,
 };
 
 impl Side {

@@ -6,6 +6,7 @@ mod early_acks;
 mod fairness;
 mod flow_control;
 mod large_windows;
+mod last_errors;
 mod leases;
 mod outlook;
 mod reading;
@@ -43,6 +44,7 @@ const PLAIN: QueueSettings = QueueSettings {
     shared: false,
     job_queue: false,
     backoff_on_lost_worker: false,
+    max_unacked_before_pause: None,
 };
 const STRICT: QueueSettings = QueueSettings { strict_order: true, ..PLAIN };
 const SHARED: QueueSettings = QueueSettings { shared: true, ..PLAIN };
