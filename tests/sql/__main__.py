@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Callable, Iterator, Optional, Tuple
 
+import answers
 import decimals
 import declared
 import duckdb
@@ -90,6 +91,8 @@ def tests() -> Iterator[Test]:
         for place, check in (("one node", view_stacks.check_node), ("a cluster", view_stacks.check_cluster)):
             name = f"view stacks on {place} (HSTREAM_TEST_SEED={seed})"
             yield "stacks", name, lambda *_, seed=seed, check=check: check(seed)
+    for file in answers.files():
+        yield "answers", f"the recorded answers in {file.name}", lambda *_, file=file: answers.check(file)
     for page in manual.pages():
         yield "manual", f"the manual page {page.name}", lambda *_, page=page: manual.check(page)
     for seed in seeds()[::SEEDS_PER_JOIN_ROUND]:

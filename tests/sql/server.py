@@ -124,10 +124,17 @@ class Server:
             self._process.wait()
 
     @contextmanager
-    def _response(self, path: str, body: Any) -> Iterator[http.client.HTTPResponse]:
+    def exchange(
+        self, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
+    ) -> Iterator[http.client.HTTPResponse]:
+        """Sends a request, and yields its response whatever the status is."""
         with closing(http.client.HTTPConnection("127.0.0.1", self._port, timeout=TIMEOUT_SECONDS)) as connection:
-            connection.request("GET" if body is None else "POST", path, None if body is None else json.dumps(body))
-            response = connection.getresponse()
+            connection.request(method, path, None if body is None else json.dumps(body), headers or {})
+            yield connection.getresponse()
+
+    @contextmanager
+    def _response(self, path: str, body: Any, method: str | None = None) -> Iterator[http.client.HTTPResponse]:
+        with self.exchange(method or ("GET" if body is None else "POST"), path, body) as response:
             if response.status in (400, 404, 501):
                 raise Refused(json.load(response)["message"])
             if response.status >= 300:
@@ -151,6 +158,11 @@ class Server:
         self.execute(f"CREATE STREAM {stream}")
         self.request(f"/v1/streams/{stream}/records", [{"data": row} for row in rows])
 
+    def delete_stream(self, stream: str) -> None:
+        """Deletes a stream although queries read it."""
+        with self._response(f"/v1/streams/{stream}?force=true", None, "DELETE"):
+            pass
+
     def records(self, stream: str) -> list[Row]:
         return self.request(f"/v1/streams/{stream}/records?limit={MAX_RECORDS}")["records"]
 
@@ -159,6 +171,15 @@ class Server:
 
     def describe_query(self, name: str) -> Row:
         return self.execute(f"DESCRIBE QUERY {name}")[0]["description"]
+
+    def await_query(self, name: str, status: str | None = None) -> None:
+        """Waits until a query has a status, or else has read its sources."""
+
+        def is_ready() -> bool | None:
+            query = self.describe_query(name)["settings"]
+            return (query["status"] == status if status else query["rowsBehind"] == 0) or None
+
+        poll(f"the query {name}", is_ready)
 
     def read(self, select: str) -> Answer:
         """Runs a SELECT that ends by itself: over stored records or views, or without FROM."""
@@ -171,7 +192,7 @@ class Server:
         name = next(self._names)
         self.execute(f"CREATE VIEW {name} AS {select} WITH (START = EARLIEST)")
         rows = self.execute(f"SELECT * FROM {name}")
-        _, failures = self._await_query(name)
+        _, failures = self._await_result(name)
         self.execute(f"DROP VIEW {name}")
         return Answer(rows, failures)
 
@@ -179,7 +200,7 @@ class Server:
         """Creates a result stream from a SELECT over loaded streams, and reads it."""
         name = next(self._names)
         self.execute(f"CREATE STREAM {name} AS {select} WITH (START = EARLIEST)")
-        columns, failures = self._await_query(name)
+        columns, failures = self._await_result(name)
         self.execute(f"TERMINATE QUERY {name}")
         rows = self.rows(name)
         # The fields of a record have no order.
@@ -187,7 +208,7 @@ class Server:
             [{**{column: row[column] for column in columns if column in row}, **row} for row in rows], failures
         )
 
-    def _await_query(self, name: str) -> tuple[list[str], list[str]]:
+    def _await_result(self, name: str) -> tuple[list[str], list[str]]:
         """Waits until a query has read its sources. Returns its column names and its errors."""
 
         def finished() -> Row | None:
