@@ -164,6 +164,7 @@ class Transactions(Comparison):
                 assert node
                 server.poll("the warning", lambda node=node: "its writes stay" in node.log or None)
                 self.assertRegex(node.log, "its writes stay.*shop")
+                self.assertIn("rollback_incomplete", str(node.request("/v1/findings")))
 
     def test_features_that_need_transactions_name_an_alternative(self) -> None:
         for sql, advice in [

@@ -14,6 +14,7 @@ from typing import Callable, Iterator, Optional, Tuple
 import answers
 import decimals
 import declared
+import deploys
 import duckdb
 import everyday
 import joins
@@ -98,6 +99,9 @@ def tests() -> Iterator[Test]:
     for seed in seeds()[::SEEDS_PER_JOIN_ROUND]:
         yield "joins", f"generated joins (HSTREAM_TEST_SEED={seed})", lambda *_, seed=seed: joins.check(seed)
         yield "views", f"generated views (HSTREAM_TEST_SEED={seed})", lambda *_, seed=seed: view_equality.check(seed)
+        for group, deploy in (("views", deploys.check_views), ("tables", deploys.check_tables)):
+            name = f"deploys of {group} (HSTREAM_TEST_SEED={seed})"
+            yield group, name, lambda *_, seed=seed, deploy=deploy: deploy(seed)
         name = f"generated decimals (HSTREAM_TEST_SEED={seed})"
         yield "decimals", name, lambda server, _, seed=seed: decimals.check(server, seed)
     for case in everyday.cases():

@@ -21,8 +21,8 @@ MODES = ("dialect 2", "dialect 1", "strict", "edition", "port")
 NEEDS_DIALECT_2 = "-- Needs dialect 2."
 #: Other statements return ids and times, which change with each run.
 RETURNS_ROWS = re.compile(r"(SELECT|WITH|VALUES|SHOW CREATE)\b|.* RETURNING ", re.IGNORECASE)
-#: The end of a query name that the server has chosen.
-RANDOM_SUFFIX = re.compile(r"_[0-9a-f]{6}\b")
+#: The end of a query name that the server has chosen, or the id of a record.
+GENERATED_ID = re.compile(r"(?<=_)[0-9a-f]{6}\b|\b\d{10,}-\d+-\d+")
 
 #: The lines that record the rows, the warnings or the error of a statement.
 Answer = list[str]
@@ -33,7 +33,7 @@ def files() -> list[Path]:
 
 
 def lines_of(kind: str, text: str) -> Answer:
-    first, *others = RANDOM_SUFFIX.sub("_ID", text).splitlines()
+    first, *others = GENERATED_ID.sub("ID", text).splitlines()
     return [f"{kind}: {first}", *(f"| {line}".rstrip() for line in others)]
 
 

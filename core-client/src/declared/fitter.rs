@@ -3,9 +3,10 @@
 use super::{DeclaredColumn, Misfit, Target};
 use crate::record::PayloadKind;
 use hstreamdb_proto::sql_value::{
-    Value,
+    Type, Value,
     change::{self, Action, Change, Fields, field},
     declared::{ColumnType, Scalar},
+    pg_datetime::has_short_year,
     struct_codec,
 };
 use std::{collections::BTreeMap, sync::Arc};
@@ -175,6 +176,10 @@ impl Fitter {
                 (None, true) => return Err(misfit("the string is not JSON text")),
                 (None, false) => {}
             }
+        }
+        let is_date = matches!(column.types().only(), Some(Type::Date | Type::Timestamp));
+        if is_date && matches!(&value, Value::Text(text) if has_short_year(text)) {
+            return Err(misfit("the date does not begin with a four-digit year, so its order is unknown"));
         }
         let is_null = value.is_null();
         let kind = value.kind().name();

@@ -262,7 +262,7 @@ groups:
       - alert: HStreamFinding
         # The other codes have alerts of their own, or only give advice.
         expr: |
-          max by (job, code) (hstream_findings{code=~"check_incomplete|dead_letters|dead_letters_unwritable|expires_before_due|query_failing|records_failing|scrub_incomplete|stopped_holder|store_space_low|store_almost_full|store_unlimited|table_differs|workers_lost"}) > 0
+          max by (job, code) (hstream_findings{code=~"check_incomplete|dead_letters|dead_letters_unwritable|expires_before_due|query_failing|records_failing|rollback_incomplete|scrub_incomplete|stopped_holder|store_space_low|store_almost_full|store_unlimited|table_differs|watermark_ahead|workers_lost"}) > 0
         for: 15m
         labels: { severity: warning }
         annotations:

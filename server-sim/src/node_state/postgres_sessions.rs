@@ -1,7 +1,7 @@
 //! The state that the PostgreSQL sessions of a node share.
 
-use super::ignored_zones::IgnoredZones;
-use crate::limits::{Budget, Limits, LogThrottle};
+use super::recent_case::RecentCase;
+use crate::limits::{Budget, Limits};
 use hstream_pgwire::Service;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -27,12 +27,18 @@ pub(crate) struct PostgresSessions {
     pub errors: Mutex<BTreeMap<&'static str, u64>>,
     /// Whether a session starts in the time zone of its startup message.
     pub applies_client_zone: bool,
-    pub ignored_zones: IgnoredZones,
-    /// For rollbacks that could not undo their writes.
-    pub kept_writes: LogThrottle,
+    /// Local times that were read as UTC.
+    pub ignored_zones: RecentCase,
+    /// Rollbacks that could not undo their writes.
+    pub kept_writes: RecentCase,
 }
 
 impl PostgresSessions {
+    pub(crate) const ZONE_REMEDY: &str =
+        "start the server with --postgres-client-time-zone, or run SET TIME ZONE in the session";
+    pub(crate) const ROLLBACK_REMEDY: &str =
+        "use autocommit, and set hstream.transaction_writes = off to refuse such writes";
+
     pub(crate) fn new(
         limits: &Limits,
         service: Option<Arc<Service>>,
@@ -47,8 +53,8 @@ impl PostgresSessions {
             writes: AtomicU64::new(0),
             errors: Mutex::default(),
             applies_client_zone,
-            ignored_zones: IgnoredZones::default(),
-            kept_writes: LogThrottle::default(),
+            ignored_zones: RecentCase::default(),
+            kept_writes: RecentCase::default(),
         }
     }
 }

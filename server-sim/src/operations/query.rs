@@ -254,6 +254,6 @@ pub(crate) fn to_json(shown: &QueryDetails) -> Value {
         "neededMemoryBytes": report.current_shortage(shown.definition.intent).map(|shortage| shortage.needed_bytes),
         "owner": shown.definition.owner(),
         "dialect": shown.definition.dialect_number(),
-        "notice": shown.definition.notice,
+        "notice": shown.definition.notice.as_ref().or(shown.definition.state_loss.as_ref()),
     })
 }

@@ -6,6 +6,7 @@ use super::statement::SessionStatement;
 use super::writes;
 use crate::auth::Principal;
 use crate::node_state::context::NodeContext;
+use crate::node_state::postgres_sessions::PostgresSessions;
 use futures::future::BoxFuture;
 use hstream_pgwire::{Backend, CopyIn, Error, Kind, Login, Memory, Result, Settings, Statement, code};
 use hstreamdb_proto::parse::sql;
@@ -124,14 +125,12 @@ impl Backend for Session {
     }
 
     fn note_kept_writes(&self, statements: u64, application: &str) {
-        if let Some(times) = self.0.node.postgres.kept_writes.due() {
-            tracing::warn!(
-                user = ?self.0.user,
-                ?application,
-                statements,
-                "a PostgreSQL client rolled back or abandoned a transaction, but its writes stay; use autocommit, and \
-                 set hstream.transaction_writes = off to refuse such writes{times}"
-            );
+        const CASE: &str = "a PostgreSQL client rolled back or abandoned a transaction, but its writes stay";
+        let cases = &self.0.node.postgres.kept_writes;
+        cases.note(CASE.to_owned());
+        if let Some(times) = cases.log.due() {
+            let remedy = PostgresSessions::ROLLBACK_REMEDY;
+            tracing::warn!(user = ?self.0.user, ?application, statements, "{CASE}; {remedy}{times}");
         }
     }
 
@@ -140,7 +139,18 @@ impl Backend for Session {
     }
 
     fn note_ignored_zone(&self, zone: &str) -> Option<String> {
-        Some(self.0.node.postgres.ignored_zones.note(zone))
+        // The name is the client's text.
+        let zone = String::from_iter(zone.escape_debug().take(64));
+        let case = format!(
+            "a time without an offset was read as UTC, although its PostgreSQL client is in the zone {zone}"
+        );
+        let warning = format!("{case}: {}", PostgresSessions::ZONE_REMEDY);
+        let cases = &self.0.node.postgres.ignored_zones;
+        cases.note(case);
+        if let Some(times) = cases.log.due() {
+            tracing::warn!("{warning}{times}");
+        }
+        Some(warning)
     }
 }
 

@@ -5,6 +5,7 @@ pub(crate) const CREATE_QUERY_WITH_NAMESPACE: &str = "/hstream.server.HStreamApi
 pub(crate) const TERMINATE_QUERY: &str = "/hstream.server.HStreamApi/TerminateQuery";
 pub(crate) const DELETE_QUERY: &str = "/hstream.server.HStreamApi/DeleteQuery";
 pub(crate) const DELETE_VIEW: &str = "/hstream.server.HStreamApi/DeleteView";
+pub(crate) const DELETE_SUBSCRIPTION: &str = "/hstream.server.HStreamApi/DeleteSubscription";
 pub(crate) const EXECUTE_QUERY: &str = "/hstream.server.HStreamApi/ExecuteQuery";
 pub(crate) const EXECUTE_VIEW_QUERY_WITH_NAMESPACE: &str =
     "/hstream.server.HStreamApi/ExecuteViewQueryWithNamespace";

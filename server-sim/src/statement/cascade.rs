@@ -2,28 +2,43 @@
 
 use super::catalog::is_missing;
 use super::outcome::Reply;
+use crate::audit::{Change, Entry};
 use crate::auth::Right;
+use crate::cluster::ownership;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::io::ConnectorKind;
 use crate::node_state::access::Access;
 use crate::node_state::dead_letter_users::DeadLetterUsers;
 use crate::operations::query::queries;
-use crate::operations::stream;
+use crate::operations::{stream, subscription_catalog};
 use crate::query::{Definition, Dependency};
+use crate::routing::call::Call;
+use crate::routing::paths;
 use crate::routing::placement::without_redirect;
 use crate::stream::{Stream, check_name};
 use futures::future::BoxFuture;
 use hstream_query::engine::Kind;
 use hstream_query::internal::quoted_name;
-use hstreamdb_proto::api::DeleteStreamRequest;
+use hstreamdb_proto::api::{DeleteStreamRequest, DeleteSubscriptionRequest};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// Runs a statement as the caller, on the node that owns its target and with a line in the audit log.
 pub(super) type RunStep = for<'a> fn(&'a Access, String) -> BoxFuture<'a, Result<Reply>>;
 
+/// What a statement names.
+#[derive(Clone, Copy)]
+pub(super) struct Target<'a> {
+    pub kind: Kind,
+    pub name: &'a str,
+    /// Whether it says `TABLE`.
+    pub names_table: bool,
+    pub with_subscriptions: bool,
+}
+
 /// The resources that a statement drops.
 struct Cascade {
+    subscriptions: Vec<String>,
     /// The queries and views in the order of their removal. A view that the statement names is the last.
     queries: Vec<Arc<Definition>>,
     /// The stream that the statement names.
@@ -34,17 +49,21 @@ struct Cascade {
 /// Drops a stream or a view with its dependents. Returns a row that lists them, and warnings about what remains.
 pub(super) async fn drop_cascade(
     node: &Access,
-    (kind, name): (Kind, &str),
+    target: Target<'_>,
     if_exists: bool,
-    names_table: bool,
     run_step: RunStep,
 ) -> Result<Reply> {
-    let cascade = match Cascade::of(node, kind, name, names_table).await {
+    let cascade = match Cascade::of(node, target).await {
         Err(error) if if_exists && is_missing(&error) => return Ok(Reply::default()),
         cascade => cascade?,
     };
     let mut dropped = Vec::new();
     let mut has_begun = false;
+    for id in &cascade.subscriptions {
+        delete_subscription(node, id).await.map_err(|error| interrupted(error, has_begun, &dropped))?;
+        has_begun = true;
+        dropped.push(("subscription", id));
+    }
     for query in &cascade.queries {
         let (kind, name) = match query.is_view {
             true if query.is_table() => ("table", &query.result.name),
@@ -71,7 +90,8 @@ pub(super) async fn drop_cascade(
 }
 
 impl Cascade {
-    async fn of(node: &Access, kind: Kind, name: &str, names_table: bool) -> Result<Cascade> {
+    async fn of(node: &Access, target: Target<'_>) -> Result<Cascade> {
+        let Target { kind, name, names_table, with_subscriptions } = target;
         check_name(if kind == Kind::Stream { Class::InvalidStreamName } else { Class::InvalidViewId }, name)?;
         let streams = &node.stream(Right::Manage, name)?.streams;
         let queries = queries(node)?;
@@ -98,7 +118,8 @@ impl Cascade {
             Dependency { view: view.as_deref(), stream: stream.as_ref().map(|stream| stream.id) };
         let mut all = queries.dependents(node.caller(), dependency).await?;
         all.extend(view);
-        let mut cascade = Cascade { queries: all, stream, warnings: Vec::new() };
+        let mut cascade = Cascade { subscriptions: Vec::new(), queries: all, stream, warnings: Vec::new() };
+        cascade.find_subscriptions(node, with_subscriptions).await?;
         cascade.check_other_users(node).await?;
         cascade.check_connectors(node).await?;
         for query in cascade.queries.iter().filter(|query| !query.is_view) {
@@ -117,14 +138,29 @@ impl Cascade {
         Ok(cascade)
     }
 
-    /// Refuses a stream that has subscriptions, or that takes the dead letters of something that remains.
+    /// Lists the subscriptions of the stream, or refuses them unless the statement `may_delete` them.
+    async fn find_subscriptions(&mut self, node: &Access, may_delete: bool) -> Result<()> {
+        let Some(stream) = &self.stream else { return Ok(()) };
+        let subscriptions = &node.as_server().subscriptions;
+        if !subscriptions.is_read(stream.id).await? {
+            return Ok(());
+        }
+        if !may_delete {
+            let text = "CASCADE does not delete subscriptions, and nothing was dropped; delete them first, or add \
+                        WITH (SUBSCRIPTIONS = TRUE)";
+            return Err(ServerError::new(Class::FoundSubscription, text));
+        }
+        for subscription in subscriptions.with_prefix("").iter().filter(|one| one.stream == stream.id) {
+            node.subscription(Right::Read, &subscription.id)?;
+            self.subscriptions.push(subscription.id.clone());
+        }
+        Ok(())
+    }
+
+    /// Refuses a stream that takes the dead letters of something that remains.
     async fn check_other_users(&self, node: &Access) -> Result<()> {
         let Some(stream) = &self.stream else { return Ok(()) };
         let resources = node.as_server();
-        if resources.subscriptions.is_read(stream.id).await? {
-            let text = "CASCADE does not delete subscriptions, and nothing was dropped; delete them first";
-            return Err(ServerError::new(Class::FoundSubscription, text));
-        }
         let writers = resources.queries.context().catalog.read().with_dead_letter_stream(stream.id);
         let remains = |writer: &Arc<Definition>| self.queries.iter().all(|query| query.id != writer.id);
         if writers.iter().any(remains)
@@ -168,6 +204,26 @@ async fn terminate(node: &Access, query: &Definition, run_step: RunStep) -> Resu
         // Another statement has terminated or dropped it.
         Err(error) if matches!(error.code(), Code::Aborted | Code::NotFound) => Ok(()),
         terminated => terminated.map(drop),
+    }
+}
+
+/// Deletes a subscription on its owner, and ends its consumers.
+async fn delete_subscription(node: &Access, id: &str) -> Result<()> {
+    let call = Call::default();
+    let entry = Entry::begin(node, Some(Change::new("delete_subscription", id)));
+    let request = DeleteSubscriptionRequest { subscription_id: id.to_owned(), force: true };
+    let deleted = async {
+        match call.other_owner(node, ownership::Kind::Subscription, id).await? {
+            Some(owner) => call.forward(node, owner, paths::DELETE_SUBSCRIPTION, request).await,
+            None => subscription_catalog::delete(node, request).await,
+        }
+    };
+    let deleted = deleted.await;
+    entry.finish(&call, &deleted);
+    match deleted {
+        // Another call has deleted it.
+        Err(error) if error.code() == Code::NotFound => Ok(()),
+        deleted => deleted,
     }
 }
 

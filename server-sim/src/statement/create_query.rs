@@ -10,6 +10,7 @@ use hstream_query::engine::{Command, Statement};
 /// Creates a query that is named after its result.
 pub(super) async fn create_query(node: &Access, statement: &Statement, parsed: &Parsed) -> Result<Reply> {
     let queries = queries(node)?;
+    let is_insert = matches!(statement, Statement::InsertSelect { .. });
     let statement = parsed.new_statement(Command::Statement(statement.clone()))?;
     let chose_start = parsed.outline.has_start || queries.replaced(&statement).is_some();
     let other = queries.earlier_writer(&statement).filter(|other| {
@@ -30,7 +31,13 @@ pub(super) async fn create_query(node: &Access, statement: &Statement, parsed: &
     // Clients of 0.8 send `INSERT` and strict statements to `Execute`, and turn its warnings into rows.
     let can_warn =
         parsed.settings.from_earliest || (created.result.made.is_some() && parsed.settings.strict.is_none());
-    reply.side_warning = queries.skipped_by_stream_query(&created).filter(|_| can_warn && !chose_start);
+    if can_warn && !chose_start {
+        reply.side_warnings.extend(queries.skipped_by_stream_query(&created));
+    }
+    // With the edition, the same statement over a table runs once, and fills the columns by position.
+    if parsed.settings.from_earliest && is_insert && !parsed.outline.words.has("EMIT") {
+        reply.side_warnings.extend(queries.filled_by_name(&created));
+    }
     Ok(reply)
 }
 

@@ -60,8 +60,8 @@ pub(crate) struct Reply {
     /// The value of each row.
     pub values: Vec<Value>,
     pub warnings: Vec<String>,
-    /// A warning that never becomes a row, because released programs count the rows of its statement.
-    pub side_warning: Option<String>,
+    /// Warnings that never become rows, because released programs count the rows of their statement.
+    pub side_warnings: Vec<String>,
     /// The number of changed rows, if the statement has waited for its outcome and the caller may know it, or
     /// the number of records that it has appended to a stream.
     pub row_count: Option<u64>,
@@ -119,7 +119,7 @@ impl Reply {
     /// Encodes the rows in the form of upstream servers: each has one field, whose name identifies the content.
     /// Warnings come last. The rows of `RETURNING` come alone, because a warning would look like one of them.
     pub(crate) fn into_rows(mut self) -> Vec<Bytes> {
-        self.side_warning = None;
+        self.side_warnings.clear();
         let ExecuteResponse { mut rows, columns, warnings, .. } = self.into_response();
         if columns.is_empty() {
             rows.extend(labelled(WARNING, warnings));
@@ -128,8 +128,8 @@ impl Reply {
     }
 
     pub(crate) fn into_response(self) -> ExecuteResponse {
-        let Reply { column, values, mut warnings, side_warning, row_count, returned } = self;
-        warnings.extend(side_warning);
+        let Reply { column, values, mut warnings, side_warnings, row_count, returned } = self;
+        warnings.extend(side_warnings);
         let Returned { columns, mut rows } = returned.unwrap_or_default();
         rows.extend(labelled(&column, values));
         ExecuteResponse { rows, columns, row_count, warnings }

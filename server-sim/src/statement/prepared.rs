@@ -192,15 +192,10 @@ impl Prepared {
                     Selection { query, parsed }.open_with_current_columns(&node, &read, options.streams);
                 opened.await.map(Box::new).map(Outcome::Rows)
             }
-            Command::Catalog(CatalogCommand::DropCascade { kind, name, if_exists }) => {
-                let reply = cascade::drop_cascade(
-                    &node,
-                    (kind, &name),
-                    if_exists,
-                    parsed.outline.names_table,
-                    run_step,
-                );
-                Box::pin(reply)
+            Command::Catalog(CatalogCommand::DropCascade { kind, name, if_exists, with_subscriptions }) => {
+                let names_table = parsed.outline.names_table;
+                let target = cascade::Target { kind, name: &name, names_table, with_subscriptions };
+                Box::pin(cascade::drop_cascade(&node, target, if_exists, run_step))
                     .await
                     .inspect_err(|error| call.note_refused_step(&node, error))
                     .map(Outcome::Reply)

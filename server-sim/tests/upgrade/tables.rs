@@ -149,6 +149,28 @@ async fn tables_and_connectors_survive_upgrade_and_rollback_of_a_data_directory(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
+async fn columns_that_were_appended_in_memory_have_their_defaults_in_the_preceding_release() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut server = start(&server_binary(), folder.path(), Store::Embedded);
+    let client = client_of(server.port()).await;
+    for statement in [
+        "CREATE TABLE t (id INT PRIMARY KEY);",
+        "INSERT INTO t VALUES (1);",
+        "ALTER TABLE t ADD COLUMN a INT DEFAULT 7;",
+        "INSERT INTO t VALUES (2, 8);",
+        "ALTER TABLE t ADD COLUMN b TEXT DEFAULT 'new';",
+    ] {
+        client.execute_query(statement).await.expect(statement);
+    }
+    let rows = [json!({"id": 1, "a": 7, "b": "new"}), json!({"id": 2, "a": 8, "b": "new"})];
+    assert_eq!(view(&client, "t").await, rows);
+    server.kill().unwrap();
+    let server = start(&preceding_server(), folder.path(), Store::Embedded);
+    assert_eq!(view(&client_of(server.port()).await, "t").await, rows);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "run by dev/upgrade.sh"]
 async fn tables_and_connectors_survive_a_rolling_upgrade_and_rollback() {
     let (old, new) = (preceding_server(), server_binary());
     let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());

@@ -127,3 +127,8 @@ impl<'a> Fields<'a> {
         Ok(Parts { days, micros, zone: self.zone })
     }
 }
+
+/// Whether the default cast would take one or two digits for the year, as in `01-02-03`.
+pub fn has_short_year(text: &str) -> bool {
+    matches!(text.trim_start().as_bytes(), [b'0'..=b'9', b'-', ..] | [b'0'..=b'9', _, b'-', ..])
+}

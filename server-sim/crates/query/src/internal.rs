@@ -49,6 +49,7 @@ pub use crate::journal_positions::JournalPositions;
 pub use crate::last_state::LastState;
 pub use crate::memory::{Holder, MemoryUsage, StateMemory, check_restored_bytes, snapshot_limit, step_limit};
 pub use crate::notice::Notice;
+pub use crate::run::kept_table::KeptTable;
 pub use crate::run::{RunHooks, SourceLog, flush_journal};
 pub use crate::scan::paging::advance_read;
 pub use crate::scan::threads::in_parallel;

@@ -282,6 +282,30 @@ impl Journal {
         }
     }
 
+    /// Returns whether the entry `opening` is the first after those of an earlier run. No run came between them then.
+    ///
+    /// # Errors
+    /// The store failed.
+    pub async fn directly_follows(&mut self, earlier: &Journal, opening: Lsn) -> Result<bool, Failure> {
+        if earlier.shard != self.shard {
+            return Ok(false);
+        }
+        let limits = ReadLimits { max_batches: 1, ..READ_LIMITS };
+        let chunk = self.log.read(self.shard, earlier.last() + 1, limits).await?;
+        Ok(chunk.gap.is_none() && chunk.batches.first().is_some_and(|batch| batch.lsn == opening))
+    }
+
+    /// Takes over the sizes of an earlier run's entries, which a replay would count.
+    pub fn continue_after(&mut self, mut earlier: Journal) {
+        earlier.lengths.append(&mut self.lengths);
+        earlier.entries.append(&mut self.entries);
+        self.lengths = earlier.lengths;
+        self.entries = earlier.entries;
+        self.len += earlier.len;
+        self.changes += earlier.changes;
+        self.stats.inherit_entries(&earlier.stats);
+    }
+
     /// Starts a replay at the trim point.
     pub fn begin_replay(&mut self, up_to: Lsn) -> Result<Replay, Failure> {
         let next = self.log.trim_point(self.shard)?;

@@ -13,7 +13,7 @@ use hstream_store::{Backoff, Lsn, ShardId};
 use hstreamdb_proto::sql_error::Fault;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -79,6 +79,8 @@ struct LiveStatus {
     journalled: Mutex<Option<(ShardId, Positions)>>,
     /// The journal entries that take more MiB to unpack than all later ones, with that number.
     large_entries: Mutex<Vec<(Lsn, usize)>>,
+    /// The append-time watermark of the last step.
+    watermark_ms: AtomicU64,
     is_finished: AtomicBool,
     initial_results: OnceLock<u64>,
     /// Changes once per run, when the run is healthy.
@@ -144,6 +146,16 @@ impl QueryStats {
         Some(Holdup { until_ms: holdup.until_ms.map(|until| until.saturating_add(IDLE_LAG_MS)), ..holdup })
     }
 
+    /// Internal. Returns the append-time watermark, in milliseconds since 1970.
+    #[doc(hidden)]
+    pub fn watermark_ms(&self) -> u64 {
+        self.0.watermark_ms.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_watermark(&self, time_ms: u64) {
+        self.0.watermark_ms.store(time_ms, Ordering::Relaxed);
+    }
+
     /// Internal. Returns the durable positions, once a run has replayed this journal.
     #[doc(hidden)]
     pub fn journalled(&self, journal: ShardId) -> Option<Positions> {
@@ -163,6 +175,11 @@ impl QueryStats {
             entries.retain(|(_, earlier)| *earlier > mebibytes);
             entries.push((lsn, mebibytes));
         }
+    }
+
+    pub(crate) fn inherit_entries(&self, earlier: &QueryStats) {
+        let entries = earlier.0.large_entries.lock().clone();
+        *self.0.large_entries.lock() = entries;
     }
 
     pub(crate) fn forget_entries_before(&self, first: Lsn) {

@@ -18,13 +18,13 @@ mod finding;
 mod holders;
 mod nodes;
 mod other_nodes;
+mod postgres_clients;
 mod queries;
 mod retention;
 mod scrub;
 mod space;
 mod store;
 mod subscriptions;
-mod time_zones;
 mod trims;
 
 pub(crate) use code::FindingCode;
@@ -80,7 +80,7 @@ pub(crate) async fn of_cluster(node: &Access) -> Vec<Finding> {
 
 async fn of_this_node(node: &Access) -> Vec<Finding> {
     let mut found = Vec::from_iter(node_problems(node).into_iter().map(|problem| problem.on(node.me())));
-    found.extend(time_zones::check(node));
+    found.extend(postgres_clients::check(node));
     found.extend(retention::expiries(node).await);
     found.extend(subscriptions::check(node).boxed().await);
     found

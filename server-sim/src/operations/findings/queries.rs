@@ -1,6 +1,6 @@
 //! Finds the queries, views and tables that are stopped, full, late or wrong.
 
-use super::amounts::lag_above;
+use super::amounts::{lag_above, span};
 use super::code::FindingCode::*;
 use super::finding::{Remedy, Subject};
 use crate::disk_space::DiskSpace;
@@ -21,6 +21,15 @@ pub(super) async fn check(node: &Access) -> Result<Vec<Finding>> {
         let reader = query.definition.reader_id();
         let subject = Subject::new(reader.kind.as_str(), reader.name);
         found.extend(of_state(&subject, &query, space));
+        if let Some(rest) = query.report.late_for() {
+            let text = format!(
+                "{subject} drops new records as late for another {}, because a clock was ahead",
+                span(rest)
+            );
+            let remedy = "correct the clocks, then drop it and create it again WITH (START = LATEST); a SELECT over \
+                          its stream still counts the dropped records";
+            found.push(subject.finding(WatermarkAhead, text, remedy));
+        }
         for warning in query.report.warnings.iter().filter(|warning| warning.reason == "outdated") {
             let remedy =
                 "refresh it, replace it with a statement that fits the current definitions, or drop it";

@@ -45,6 +45,7 @@ pub(in crate::postgres) async fn copy_in(
     let fields = schema.columns.iter().map(DeclaredColumn::try_from).collect::<Result<Vec<_>, _>>();
     let fields = fields.map_err(|why| Error::new(code::FEATURE_NOT_SUPPORTED, why))?;
     let columns = columns(&stream.name, &schema, &fields, listed)?;
+    let relation = stream.name.clone();
     let target: Box<dyn Target> = match schema.kind {
         SchemaKind::Table => {
             Box::new(TableTarget::new(node, &stream.name, fields, &columns, settings).await?)
@@ -53,6 +54,7 @@ pub(in crate::postgres) async fn copy_in(
     };
     Ok(Box::new(Load {
         node: node.clone(),
+        relation,
         columns,
         target,
         part_bytes: scaled(PART_BYTES),
@@ -144,6 +146,7 @@ impl Progress {
 
 struct Load {
     node: Access,
+    relation: String,
     columns: Vec<Column>,
     target: Box<dyn Target>,
     part_bytes: usize,
@@ -240,7 +243,19 @@ impl CopyIn for Load {
         Box::pin(async move {
             // The part that was being stored has earlier rows, so its error comes first.
             let earlier = self.settle().await.err().filter(|_| !error.is_fatal);
-            self.progress.explain(earlier.unwrap_or(error))
+            let error = self.progress.explain(earlier.unwrap_or(error));
+            // A client that has given up, or has disconnected, does not read the error.
+            if error.has_written {
+                let Progress { stored, sent, .. } = self.progress;
+                let relation = &self.relation;
+                tracing::warn!(
+                    relation,
+                    stored,
+                    sent,
+                    "a COPY did not complete, but the rows that it has stored stay"
+                );
+            }
+            error
         })
     }
 }

@@ -65,6 +65,9 @@ pub struct Definition {
     /// An effect of the last `CREATE` that its user may not expect, as a sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
+    /// The notice of the last replacement that has lost state. It remains until the state starts anew.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state_loss: Option<String>,
     /// The distinct source streams in statement order, including those behind views.
     pub sources: Vec<Source>,
     /// The meaning of each name in the statement. It is empty if they are all streams.
@@ -212,6 +215,7 @@ impl Definition {
             view_logs: Vec::new(),
             zone_rules: None,
             notice: None,
+            state_loss: None,
             sources: Vec::new(),
             inputs: Vec::new(),
             generation: 0,

@@ -12,9 +12,12 @@ use hstreamdb_proto::api::TaskStatusPb;
 use hstreamdb_proto::sql_error::Fault;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// The reason for records that were removed before a query read them.
 pub(crate) const GONE: &str = "gone";
+/// The reason for records whose window had closed.
+const LATE: &str = "late";
 /// The reason of the warning that changes wait for a full table.
 pub(crate) const BACKLOG: &str = "full";
 
@@ -52,6 +55,9 @@ pub struct Report {
     /// The reason why results wait although the query has read all records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holdup: Option<Holdup>,
+    /// The append-time watermark, if it was ahead of the owner's clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub future_watermark_ms: Option<u64>,
     /// Results written when the query first had no work left, which include those for the rows of the views that it
     /// reads.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -127,7 +133,19 @@ pub fn failing_rows(failures: Vec<(String, u64, Fault)>) -> BTreeMap<String, Dro
         .collect()
 }
 
+/// Whether a time is further ahead than the clocks of nodes may differ.
+fn is_future(time_ms: u64) -> bool {
+    const MAX_CLOCK_DIFFERENCE_MS: u64 = 10_000;
+    time_ms > now_ms() + MAX_CLOCK_DIFFERENCE_MS
+}
+
 impl Report {
+    /// Returns for how long the query will drop new records as late, because a clock was ahead.
+    pub fn late_for(&self) -> Option<Duration> {
+        let until_ms = self.future_watermark_ms.filter(|time_ms| is_future(*time_ms))?;
+        self.dropped.contains_key(LATE).then(|| Duration::from_millis(until_ms.saturating_sub(now_ms())))
+    }
+
     /// Builds the report of a running query.
     pub fn now(task: Status, stats: &engine::QueryStats) -> Report {
         let now = stats.now();
@@ -146,6 +164,7 @@ impl Report {
             warnings: stats.warnings(),
             notices: stats.notices(),
             holdup: stats.holdup().map(|holdup| Holdup { cause: holdup.cause, until_ms: holdup.until_ms }),
+            future_watermark_ms: Some(stats.watermark_ms()).filter(|time_ms| is_future(*time_ms)),
             initial_results: stats.initial_results(),
             build: stats.build(),
             full: stats.fullness().map(Full::of),
@@ -183,6 +202,7 @@ impl Report {
             || self.warnings != other.warnings
             || self.notices != other.notices
             || self.build != other.build
+            || self.future_watermark_ms.is_some() != other.future_watermark_ms.is_some()
             || !self.failing.keys().eq(other.failing.keys())
             || !self.dropped.keys().eq(other.dropped.keys())
     }
@@ -256,6 +276,18 @@ impl Report {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_future_watermark_counts_while_it_is_ahead_and_once_it_has_made_a_record_late() {
+        let report = |ahead_ms: u64, reason: &str| Report {
+            future_watermark_ms: Some(now_ms() + ahead_ms),
+            dropped: [(reason.to_owned(), Dropped::default())].into(),
+            ..Report::default()
+        };
+        assert!(report(3_600_000, LATE).late_for().is_some_and(|rest| rest.as_secs() > 3000));
+        assert_eq!(report(3_600_000, GONE).late_for(), None);
+        assert_eq!(report(0, LATE).late_for(), None);
+    }
 
     #[test]
     fn only_a_report_of_an_earlier_release_is_read_by_its_text() {

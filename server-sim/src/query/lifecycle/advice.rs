@@ -61,6 +61,21 @@ impl Queries {
         })
     }
 
+    /// Returns the warning for a continuous `INSERT … SELECT`, if a name and its position select different columns.
+    pub(crate) fn filled_by_name(&self, query: &Definition) -> Option<String> {
+        let streams = &self.context.streams;
+        let target = streams.schema(&*streams.by_id(query.result.stream)?)?;
+        let results = self.schema_of(query).ok()??;
+        let mut pairs = results.columns.iter().zip(&target.columns);
+        let (result, at_position) = pairs
+            .find(|(result, column)| target.clash(result).is_some_and(|named| named.name != column.name))?;
+        Some(format!(
+            "a continuous INSERT fills columns by name, so its value {0} goes to the column {0}, and not by its \
+             position to {1}; use AS to name another column, or add EMIT CHANGES to end this warning",
+            result.name, at_position.name
+        ))
+    }
+
     /// Returns the warning for `CREATE TABLE … AS` over a table, which makes a copy in other databases.
     fn view_instead_of_copy(&self, query: &Definition) -> Option<String> {
         query.all_copies().find(|copy| query.is_view && copy.is_table)?;

@@ -20,7 +20,7 @@ const DISCARDED_ON_REQUEST: &str = "the query has discarded its state; it starts
                                     from the unread records of its streams";
 const TYPES_CHANGED: &str = "the declared columns of a source have changed, so the query has discarded its state and counts only \
                              new records";
-pub(super) const PLAN_KEPT: &str = "the query keeps its state, and with it the plan of an earlier release; to get the current plan, \
+const PLAN_KEPT: &str = "the query keeps its state, and with it the plan of an earlier release; to get the current plan, \
                                drop the query and create it again, or add WITH (STATE = DISCARD)";
 
 /// The effect of a replacement on the state of its query.
@@ -33,6 +33,16 @@ pub(crate) enum Continuation {
     /// The view starts again with empty state: where it once began, or else at the oldest records of its sources. The
     /// notice says what it can no longer count.
     Rebuild { keeps_start: bool, notice: Option<String> },
+}
+
+impl Continuation {
+    /// Returns the notice, if it reports state that is lost or counts other records than it should.
+    pub(super) fn loss(&self) -> Option<&str> {
+        let (Continuation::Resume { notice }
+        | Continuation::Reset { notice }
+        | Continuation::Rebuild { notice, .. }) = self;
+        notice.as_deref().filter(|notice| *notice != PLAN_KEPT)
+    }
 }
 
 impl Queries {
@@ -48,7 +58,11 @@ impl Queries {
         if policy == Some(StatePolicy::Discard) {
             return Ok(Continuation::Reset { notice: Some(DISCARDED_ON_REQUEST.to_owned()) });
         }
-        let chosen = self.continuation_as(before, after, new).await;
+        let mut chosen = self.continuation_as(before, after, new).await;
+        let would_empty = matches!(chosen, Ok(Continuation::Reset { notice: Some(_) }));
+        if new.is_refresh && would_empty && self.can_count_from_earliest(before, after).await? {
+            chosen = Ok(Continuation::Rebuild { keeps_start: false, notice: None });
+        }
         let is_lossless = matches!(chosen, Ok(Continuation::Resume { notice: None }));
         let Some(kept) = self.with_plan_of(before, after).filter(|_| !is_lossless) else { return chosen };
         let notice = match (self.continuation_as(before, &kept, new).await, &chosen) {
@@ -198,6 +212,19 @@ impl Queries {
         Ok(before.is_view
             && after.dead_letters.is_none()
             && has_same_streams
+            && self.is_untrimmed(&known).await?)
+    }
+
+    /// Whether a view with `START = EARLIEST` can count all its records again, without writing a dead letter twice.
+    async fn can_count_from_earliest(&self, before: &Definition, after: &Definition) -> Result<bool> {
+        let old_inputs = before.inputs();
+        let known = known_streams(&old_inputs, &after.inputs());
+        let streams = old_inputs.iter().filter_map(Input::as_stream).count();
+        Ok(before.is_view
+            && self.is_from_earliest(before)
+            && after.dead_letters.is_none()
+            && streams > 0
+            && known.len() == streams
             && self.is_untrimmed(&known).await?)
     }
 

@@ -7,9 +7,9 @@ use crate::cluster::ownership::Kind;
 use crate::error::Result;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::ViewCopy;
-use crate::query::running::manager::{Queries, STOP_GRACE};
+use crate::query::running::manager::Queries;
 use crate::store::now_ms;
-use crate::task::{DesiredState, TaskHandle as _};
+use crate::task::DesiredState;
 use futures::StreamExt as _;
 use hstream_query::internal::Published;
 use hstream_records::commit_log::Link;
@@ -94,7 +94,7 @@ impl Queries {
         tables.into_iter().filter_map(|table| link(&table).map(|link| (table, link))).collect()
     }
 
-    /// Whether a table has yet to apply the changes before a migration in place. Each migration restores the rows, so
+    /// Whether a table has yet to apply the changes before a migration in place. A migration may restore the rows, so
     /// a series of them would otherwise answer no read until its end.
     async fn delays_migration(&self, table: &Definition, link: &Link) -> bool {
         let adopted = table.adopted_schema(link.log).unwrap_or(u32::MAX);
@@ -149,18 +149,7 @@ impl Queries {
         if after == *table {
             return Ok(());
         }
-        query.end(STOP_GRACE).await;
-        self.stopped_views.evict(&table.id);
-        // If this write fails, the supervisor restarts the table with the statement that is stored.
-        let change = query.change(&claim, |stored| {
-            (stored.sql, stored.captured, stored.features) = (after.sql, after.captured, after.features);
-            stored.intent.want(stored.intent.wanted);
-            Ok(())
-        });
-        let after = change.await?;
-        if after.intent.wanted == DesiredState::Running {
-            self.manager.start(&query, claim, self.report_of(&after.id).task, after.intent.revision);
-        }
+        let after = self.restart_altered(&query, claim, table, after).await?;
         let obstacle = after.captured.as_ref().and_then(|captured| captured.obstacle.as_deref());
         tracing::info!(
             table = after.result.name,

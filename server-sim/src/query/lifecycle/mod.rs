@@ -18,6 +18,7 @@ mod refreshing;
 pub(super) mod replacing;
 mod restarting;
 pub(super) mod seeding;
+mod side_effects;
 mod state_policy;
 pub(super) mod stream_readers;
 pub(super) mod supervision;

@@ -90,7 +90,7 @@ impl Queries {
         let mut statement = parsed.new_statement(command)?;
         statement.sql.clone_from(&query.sql);
         (statement.server_options.state, statement.is_refresh) = (state, true);
-        // The query has already started there. Starting again would repeat its results or its lookups.
+        // The query has already started there. A view starts again only if it would otherwise lose its state.
         statement.options.from_earliest = false;
         Ok(statement)
     }

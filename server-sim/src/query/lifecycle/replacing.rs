@@ -5,6 +5,7 @@
 
 use super::continuation::Continuation;
 use super::seeding::{copy_journal, copy_journal_without_state, write_seed};
+use super::side_effects::recreated_source;
 use crate::auth::Principal;
 use crate::cluster::ownership::Claim;
 use crate::error::Result;
@@ -43,7 +44,14 @@ impl Queries {
         let resolved =
             self.resolve_planned(caller, &statement.query, statement.context.rules(), planned).await?;
         resolved.store_in(&mut after);
-        let plan_notice = self.choose_plan(&mut after, resolved.schemas(&statement.namespace))?;
+        let schemas = resolved.schemas(&statement.namespace);
+        let is_unchanged = statement.server_options.state != Some(StatePolicy::Discard)
+            && statement.repeats(&**self.context.engine()?, before);
+        let plan_notice = if is_unchanged {
+            self.choose_plan_again(&mut after, schemas)?
+        } else {
+            self.choose_plan(&mut after, schemas)?
+        };
         self.require_deletions(&mut after);
         after.dead_letters = self.dead_letters(caller, statement).await?;
         after.check_create(caller)?;
@@ -99,6 +107,17 @@ impl Queries {
         self.begin_pending_hold(&after).await?;
         let mut kept = before.inputs();
         let mut views = BTreeMap::new();
+        let recreated = recreated_source(&before, &after, &continuation);
+        let lookups = self.repeated_lookups(&before, &after, &continuation);
+        let loss = continuation.loss().map(str::to_owned).or_else(|| recreated.clone());
+        let starts_anew = matches!(
+            continuation,
+            Continuation::Reset { .. } | Continuation::Rebuild { keeps_start: false, .. }
+        );
+        if loss.is_some() || starts_anew {
+            after.state_loss = loss;
+        }
+        let mut from_earliest = statement.options.from_earliest;
         let notice = match continuation {
             Continuation::Resume { notice } => {
                 let copies = resolved.inputs.iter_mut().zip(&kept).filter(|(_, old)| old.as_view().is_some());
@@ -111,19 +130,34 @@ impl Queries {
             }
             Continuation::Rebuild { keeps_start, notice } => {
                 views = self.load_views(&mut resolved).await?;
-                kept.retain(|_| keeps_start);
+                if !keeps_start {
+                    kept.clear();
+                    from_earliest |= statement.is_refresh && self.is_from_earliest(&before);
+                }
                 notice
             }
         };
-        self.start_streams(&mut resolved, statement.options.from_earliest, &kept).await?;
+        self.start_streams(&mut resolved, from_earliest, &kept).await?;
         resolved.store_in(&mut after);
         self.context.catalog.catch_up().await?;
         let notices = notice
             .into_iter()
+            .chain(recreated)
+            .chain(lookups)
             .chain(plan_notice)
             .chain(self.misfit_warnings(caller, &before, &after))
             .chain(self.readers_left_outdated(caller, &after));
         after.notice = notices.reduce(|first, second| format!("{first}; {second}"));
+        if self.runs_unchanged(query, &before, &after) {
+            if after.notice != before.notice {
+                let renew_notice = |stored: &mut Definition| {
+                    stored.notice = after.notice;
+                    Ok(())
+                };
+                query.change(&claim, renew_notice).await?;
+            }
+            return Ok(());
+        }
         // Once the run has ended, the journal has its final position. If a later step fails, the supervisor restarts
         // the query.
         self.end_replaced(query, (&before, &after), statement.server_options.online == Some(true)).await;
@@ -154,6 +188,17 @@ impl Queries {
         tracing::info!(query = after.id, notice = after.notice, "the statement of a query was replaced");
         self.remove_replaced(&before, &after).await;
         self.redeclare_result(&before, &after).await
+    }
+
+    /// Whether a query runs without trouble, and a replacement would change at most its notice.
+    fn runs_unchanged(&self, query: &QueryHandle, before: &Definition, after: &Definition) -> bool {
+        let mut compared = after.clone();
+        compared.notice.clone_from(&before.notice);
+        compared == *before
+            && before.intent.wanted == DesiredState::Running
+            && !after.needs_protected_journal()
+            && query.stats().is_some()
+            && self.report_of(&before.id).trouble().is_none()
     }
 
     /// Gives `after` a journal of its own, if it cannot use that of `before`. `views` has the state of its new copies.

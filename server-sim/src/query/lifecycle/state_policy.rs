@@ -1,6 +1,6 @@
 //! Applies the option `STATE`, which lets a replacement neither discard state nor mix old and new counts.
 
-use super::continuation::{Continuation, PLAN_KEPT};
+use super::continuation::Continuation;
 use crate::error::Result;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::refused;
@@ -53,13 +53,7 @@ impl Queries {
                 Continuation::Resume { notice: Some(notice) }
             });
         }
-        let (Continuation::Resume { notice }
-        | Continuation::Reset { notice }
-        | Continuation::Rebuild { notice, .. }) = &chosen;
-        let (Some(policy), Some(loss)) = (policy, notice.as_deref().filter(|notice| *notice != PLAN_KEPT))
-        else {
-            return Ok(chosen);
-        };
+        let (Some(policy), Some(loss)) = (policy, chosen.loss()) else { return Ok(chosen) };
         if policy == StatePolicy::Discard {
             return Ok(chosen);
         }

@@ -5,15 +5,17 @@
 //! that after a crash `CREATE TABLE` can adopt it and `DROP TABLE` can remove it.
 
 use crate::auth::{Principal, Right};
+use crate::cluster::ownership::Claim;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::{NewStatement, made_as, name_taken, refused};
 use crate::query::planning::parsed::SqlText;
 use crate::query::planning::resolving::Resolved;
 use crate::query::planning::settings::Settings;
+use crate::query::running::handle::QueryHandle;
 use crate::query::running::manager::{Queries, STOP_GRACE};
 use crate::stream::{NewStream, Stream, check_name, check_shard_count};
-use crate::task::TaskHandle as _;
+use crate::task::{DesiredState, TaskHandle as _};
 use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{SchemaKind, TableInfo, quoted_name};
 use std::sync::Arc;
@@ -178,31 +180,63 @@ impl Queries {
         }
         self.catch_up_with_changes(caller, &before).await?;
         self.check_alter_fits(&before, &after)?;
-        query.end(STOP_GRACE).await;
-        self.stopped_views.evict(&before.id);
-        // If this write fails, the supervisor restarts the table with the statement that is stored.
-        let change = query.change(&claim, |stored| {
-            (stored.sql, stored.release) = (after.sql, after.release);
-            (stored.features, stored.captured) = (after.features, after.captured);
-            stored.intent.want(stored.intent.wanted);
-            Ok(())
-        });
-        let after = change.await?;
+        let has_rows = self.report_of(&before.id).read > 0;
+        let after = self.restart_altered(&query, claim, &before, after).await?;
         let remedy = match after.captured {
             Some(_) => "to fill it, reset the table in its source connector",
             None => "to read the stored records again, drop the table and create it with that column",
         };
         let width = |table: &Definition| Some(self.schema_of(table).ok()??.columns.len());
         let is_renaming = dropped.is_empty() && width(&before) == width(&after);
-        let unfilled = (adds_fields && !is_renaming && self.report_of(&after.id).read > 0).then(|| {
+        let unfilled = (adds_fields && !is_renaming && has_rows).then(|| {
             format!(
                 "the existing rows of table {name} have the default or NULL in a new column until their next change, whatever \
                  their records had; {remedy}"
             )
         });
-        self.manager.start(&query, claim, self.report_of(&after.id).task, after.intent.revision);
         tracing::info!(table = name, "the columns of a table were changed");
         Ok(unfilled.into_iter().chain(following).chain(self.readers_left_outdated(caller, &after)).collect())
+    }
+
+    /// Stores the new definition of a table, and restarts it. It keeps its rows in memory if it only gains columns.
+    ///
+    /// # Errors
+    /// Store errors. The supervisor then restarts the table with the statement that is stored.
+    pub(super) async fn restart_altered(
+        &self,
+        query: &Arc<QueryHandle>,
+        claim: Claim,
+        before: &Definition,
+        after: Definition,
+    ) -> Result<Arc<Definition>> {
+        let last_rows = self.only_appends_columns(before, &after).then(|| query.last_rows.request());
+        query.end(STOP_GRACE).await;
+        let kept = last_rows.and_then(|mut rows| rows.try_recv().ok());
+        self.stopped_views.evict(&before.id);
+        let change = query.change(&claim, |stored| {
+            stored.sql = after.sql;
+            stored.release = after.release;
+            stored.features = after.features;
+            stored.captured = after.captured;
+            stored.intent.want(stored.intent.wanted);
+            Ok(())
+        });
+        let after = change.await?;
+        if after.intent.wanted == DesiredState::Running {
+            *query.kept.lock() = kept;
+            self.manager.start(query, claim, self.report_of(&after.id).task, after.intent.revision);
+        }
+        Ok(after)
+    }
+
+    /// Whether it is worth passing the rows on. The new operator makes the exact check.
+    fn only_appends_columns(&self, before: &Definition, after: &Definition) -> bool {
+        let (Ok(Some(old)), Ok(Some(new))) = (self.schema_of(before), self.schema_of(after)) else {
+            return false;
+        };
+        let mut pairs = old.columns.iter().zip(&new.columns);
+        old.columns.len() <= new.columns.len()
+            && pairs.all(|(old, new)| old.name == new.name && old.data_type == new.data_type)
     }
 
     /// Plans an altered table, and enters the effects of `RENAME COLUMN` and `FOLLOW SOURCE`. Returns the warning for

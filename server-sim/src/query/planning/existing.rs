@@ -2,15 +2,20 @@
 
 use super::parsed::Parsed;
 use crate::auth::Principal;
-use crate::query::definitions::definition::Definition;
+use crate::query::definitions::definition::{Definition, Source};
 use crate::query::definitions::statement::{NewStatement, QueryTarget};
 use crate::query::running::manager::Queries;
+use hstream_query::internal::quoted_name;
+use hstreamdb_proto::api::TaskStatusPb;
 use hstreamdb_proto::parse::sql::code;
 use std::sync::Arc;
 
 /// The words before the name in a `CREATE`.
 const HEAD: [&str; 10] =
     ["CREATE", "OR", "REPLACE", "MATERIALIZED", "STREAM", "VIEW", "TABLE", "IF", "NOT", "EXISTS"];
+
+const FILLS_CONTINUOUSLY: &str = "and fills the table continuously, so no earlier record was copied again; add WITH \
+                                  (STRICT = TRUE) for a single copy, or WITH (IF_NOT_EXISTS = TRUE) to end this warning";
 
 impl Queries {
     /// Returns the definition with the same result. For `INSERT … SELECT`, it must have the same statement too.
@@ -64,20 +69,54 @@ impl Queries {
             && given.if_not_exists.is_none()
             && !parsed.settings.creates_query
             && !parsed.outline.words.has("EMIT");
-        let difference = match (is_same, stored.terminated) {
-            (true, false) if may_mean_copy => Some("and fills the table continuously, so no earlier record was copied again; add WITH (STRICT = TRUE) for a single copy, or WITH (IF_NOT_EXISTS = TRUE) to end this warning".to_owned()),
-(true, false) => None,
-            (true, true) => Some("and is terminated; RESUME QUERY continues it".to_owned()),
-            (false, _) => {
-                Some(format!("with another definition, and is unchanged; SHOW CREATE shows it, and {remedy}"))
-            }
+        let difference = if !is_same {
+            Some(format!("with another definition, and is unchanged; SHOW CREATE shows it, and {remedy}"))
+        } else if let Some(standstill) = self.standstill(&stored) {
+            Some(standstill)
+        } else {
+            may_mean_copy.then(|| FILLS_CONTINUOUSLY.to_owned())
         };
         let warning =
             difference.map(|difference| format!("{} already exists {difference}", stored.reader_id()));
         Some((stored, warning))
     }
 
-    pub(super) fn is_from_earliest(&self, stored: &Definition) -> bool {
+    /// Says why a query gets no further rows, and what to do.
+    fn standstill(&self, stored: &Definition) -> Option<String> {
+        let is_deleted = |source: &&Source| {
+            self.context.streams.by_id(source.stream).is_some_and(|stream| stream.archived)
+        };
+        let is_replaced = |source: &&Source| {
+            self.context.streams.by_name(&source.name).is_some_and(|stream| stream.id != source.stream)
+        };
+        let gone = stored.sources.iter().find(|source| is_deleted(source) || is_replaced(source));
+        if let Some(Source { name, .. }) = gone {
+            let remedy = if stored.is_view {
+                "drop it and create it again".to_owned()
+            } else {
+                format!(
+                    "REFRESH QUERY {} continues it with the new records of {name}",
+                    quoted_name(&stored.id)
+                )
+            };
+            return Some(format!(
+                "and gets no further rows, because its stream {name} was deleted; {remedy}"
+            ));
+        }
+        let text = match self.report_of(&stored.id).state(stored.intent, stored.terminated) {
+            TaskStatusPb::TaskTerminated if stored.terminated => {
+                "and is terminated; RESUME QUERY continues it"
+            }
+            TaskStatusPb::TaskPaused => "and is paused; RESUME QUERY continues it",
+            TaskStatusPb::TaskAborted => {
+                "and is aborted; DESCRIBE QUERY has the cause, and RESUME QUERY continues it"
+            }
+            _ => return None,
+        };
+        Some(text.to_owned())
+    }
+
+    pub(in crate::query) fn is_from_earliest(&self, stored: &Definition) -> bool {
         let parsed = self.context.engine.as_deref().and_then(|engine| stored.parse(engine).ok());
         parsed.is_some_and(|(_, options)| options.from_earliest)
     }

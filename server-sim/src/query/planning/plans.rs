@@ -26,11 +26,33 @@ impl Queries {
         definition: &mut Definition,
         schemas: Schemas,
     ) -> Result<Option<String>> {
+        self.choose_plan_among(definition, schemas, self.context.engine()?.planner().features())
+    }
+
+    /// Like [`Queries::choose_plan`], for an unchanged statement. It gains no refusal, which would only restart its query
+    /// and keep it from earlier releases.
+    pub(in crate::query) fn choose_plan_again(
+        &self,
+        definition: &mut Definition,
+        schemas: Schemas,
+    ) -> Result<Option<String>> {
+        let mut supported = self.context.engine()?.planner().features();
+        if !definition.features.contains(feature::FULL_YEARS.0) {
+            supported.remove(feature::FULL_YEARS.0);
+        }
+        self.choose_plan_among(definition, schemas, supported)
+    }
+
+    fn choose_plan_among(
+        &self,
+        definition: &mut Definition,
+        schemas: Schemas,
+        supported: FeatureNames,
+    ) -> Result<Option<String>> {
         let had_features = definition.rules().plans_with_features;
         if !definition.try_allow_features(schemas) {
             return self.check_plan(definition).map(|_| None);
         }
-        let supported = self.context.engine()?.planner().features();
         let warning = self.choose_features(definition, supported)?;
         if !had_features
             && definition.features.is_empty()

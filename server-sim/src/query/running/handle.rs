@@ -10,7 +10,7 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::report::Report;
 use crate::store::ShardId;
 use crate::task::{Progress, Runner, Status, TaskHandle};
-use hstream_query::internal::{Fullness, InputHold, LastState, TableLink};
+use hstream_query::internal::{Fullness, InputHold, KeptTable, LastState, TableLink};
 use hstream_query::{Positions, QueryStats, SnapshotRead};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
@@ -30,6 +30,9 @@ pub(crate) struct QueryHandle {
     /// The statements and snapshots of a table.
     pub table: TableLink,
     pub last_state: LastState,
+    pub last_rows: LastState<Box<KeptTable>>,
+    /// The rows of a table for the runs that start next.
+    pub kept: Mutex<Option<Box<KeptTable>>>,
     pub previous: PreviousSlot,
     runs: Mutex<Option<Running>>,
 }
@@ -74,6 +77,8 @@ impl QueryHandle {
             hold: InputHold::default(),
             table: TableLink::default(),
             last_state: LastState::default(),
+            last_rows: LastState::default(),
+            kept: Mutex::default(),
             previous: PreviousSlot::default(),
             runs: Mutex::default(),
         }
@@ -140,6 +145,8 @@ impl QueryHandle {
                 hold: self.hold.clone(),
                 table: self.table.clone(),
                 last_state: self.last_state.clone(),
+                last_rows: self.last_rows.clone(),
+                kept: Mutex::new(self.kept.lock().take()),
             }
             .run_all(asked, pause, origin)
         };

@@ -15,10 +15,11 @@ use crate::stream::StreamId;
 use crate::task::{Activity, Progress, StopSignal, backoff_delay};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::{
-    Cause, InputHold, LastState, Partitioner, RunHooks, SourceLog, TableHooks, TableLink, feature,
+    Cause, InputHold, KeptTable, LastState, Partitioner, RunHooks, SourceLog, TableHooks, TableLink, feature,
     flush_journal, serve_with_hold,
 };
 use hstream_query::{DeadLetters, Failure, QueryStats, RunStart, Shards, SnapshotRead};
+use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -47,6 +48,9 @@ pub(crate) struct RunLoop {
     pub hold: InputHold,
     pub table: TableLink,
     pub last_state: LastState,
+    pub last_rows: LastState<Box<KeptTable>>,
+    /// The rows of a table, until the first run takes them.
+    pub kept: Mutex<Option<Box<KeptTable>>>,
 }
 
 /// The conditions on which an aborted query continues.
@@ -205,6 +209,7 @@ impl RunLoop {
         definition: &Definition,
         view_reads: &mut mpsc::Receiver<Box<SnapshotRead>>,
     ) -> Result<(), RunError> {
+        let kept = self.kept.lock().take();
         let engine = self.context.engine().map_err(RunError::transient)?;
         // The query continues without the user once a node that supports it takes it over.
         definition.check_engine(&**engine).map_err(RunError::transient)?;
@@ -229,6 +234,8 @@ impl RunLoop {
             is_feed: definition.is_feed(),
             partitioner,
             last_state: self.last_state.clone(),
+            last_rows: self.last_rows.clone(),
+            kept,
         };
         // After a failure, the query shows that failure until the new run is healthy.
         if self.progress.status().activity != Activity::Failed {

@@ -40,6 +40,7 @@ features! {
     SESSION_ZONES = "the time zone of a session",
     WITHDRAWALS = "the withdrawal of replaced results",
     CORRECTIONS = "the corrected expressions of release 0.9",
+    FULL_YEARS = "the refusal of two-digit years",
 }
 
 // The features of release 0.7. A definition has one mark for all of them, so this list never grows.

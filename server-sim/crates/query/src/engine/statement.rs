@@ -245,6 +245,8 @@ pub enum CatalogCommand {
         name: String,
         /// Whether to succeed if the resource does not exist.
         if_exists: bool,
+        /// Whether to delete the subscriptions of the stream, or of the table's own stream.
+        with_subscriptions: bool,
     },
 }
 

@@ -7,6 +7,7 @@ use super::table_statement::{Applied, TableStatement};
 use crate::change_log::{ChangeBuffer, RowChange};
 use bytes::Bytes;
 use hstreamdb_proto::sql_error::Violation;
+use std::any::Any;
 
 /// The error of a statement that has reached the rows of its table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,6 +80,21 @@ pub trait TableOperator {
     /// # Errors
     /// The row cannot be decoded.
     fn echo(&self, change: RowChange<'_>) -> Result<Output, SqlError>;
+
+    /// Takes the state out of an operator that is not busy and takes no further step. Returns `None` if a replay of the
+    /// journal would give another state.
+    fn take_rows(&mut self) -> Option<Box<dyn Any + Send>> {
+        None
+    }
+
+    /// Gives a new operator the result of [`TableOperator::take_rows`]. Returns `false`, and changes nothing, unless
+    /// it differs from the earlier operator at most by appended columns.
+    ///
+    /// # Errors
+    /// The state cannot be decoded.
+    fn adopt_rows(&mut self, _rows: Box<dyn Any + Send>) -> Result<bool, SqlError> {
+        Ok(false)
+    }
 
     /// Like [`Operator::restore`](super::Operator::restore), for changes in the order of the journal. `None` deletes
     /// the entry. Returns whether the key existed.

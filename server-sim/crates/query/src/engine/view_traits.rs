@@ -11,6 +11,8 @@ pub struct ViewTraits {
     pub copies_arrival_order: bool,
     /// Whether it can differ from its `SELECT` in a way that tables in place of its streams would avoid.
     pub needs_tables: bool,
+    /// Whether it joins each record of a stream with the rows that a table or a view has at that time.
+    pub looks_up_rows: bool,
     /// The prefix of the state entries for its current failures, if it tracks them.
     pub failures_prefix: Option<Vec<u8>>,
 }

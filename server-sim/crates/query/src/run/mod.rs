@@ -5,6 +5,7 @@ mod compaction;
 mod full_table;
 mod handover;
 pub(crate) mod indexes;
+pub(crate) mod kept_table;
 mod rotation;
 mod shrinking;
 mod small_entries;
@@ -30,7 +31,7 @@ use crate::memory::StateMemory;
 use crate::notice::Notice;
 use crate::positions::Positions;
 use crate::quiesce::QuiesceGate;
-use crate::recovery::{Recovered, recover};
+use crate::recovery::Recovered;
 use crate::results::{Kind, Results, Shards, partitioned};
 use crate::state_table::{KeyKind, OFFSET_GUARD, StateTable, is_guard, stored_number};
 use crate::status::QueryStats;
@@ -43,6 +44,7 @@ use futures::future::{BoxFuture, join};
 use hstream_store::condition::Priority;
 use hstream_store::memory::scaled;
 use hstream_store::{LogStore, Lsn, ShardId, StoredBatch};
+use kept_table::{KeptTable, continue_or_recover};
 use shrinking::Shrinking;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -112,6 +114,10 @@ pub struct RunHooks {
     pub is_feed: bool,
     /// Receives the state of a view when the run ends.
     pub last_state: LastState,
+    /// Receives the rows of a table when the run ends.
+    pub last_rows: LastState<Box<KeptTable>>,
+    /// What the previous run has sent there.
+    pub kept: Option<Box<KeptTable>>,
 }
 
 impl std::fmt::Debug for RunHooks {
@@ -151,6 +157,7 @@ pub struct Run {
     trimmed_at: Lsn,
     shrinking: Shrinking,
     last_state: LastState,
+    last_rows: LastState<Box<KeptTable>>,
     /// Changes without results that are not journalled yet, and the time of the oldest.
     pending: (Pending, Option<Instant>),
 }
@@ -184,7 +191,8 @@ impl Run {
         let RunStart { log, sources, dead_letters, figures: stats, standstill: quiesce, .. } = start;
         let dead_letter_query = dead_letters.map(|dead_letters| dead_letters.query);
         let Recovered { table, mut operator, memory, obsolete, parts, counts } =
-            recover(&mut journal, opening, operator, |lsn, entry| results.replay(lsn, entry)).await?;
+            continue_or_recover(hooks.kept.map(|kept| *kept), &mut journal, opening, operator, &mut results)
+                .await?;
         restore_results(&mut results, &table)?;
         let since = (!obsolete.is_empty()).then(Instant::now);
         let pending = (obsolete.into_iter().map(|key| (key, None)).collect(), since);
@@ -195,7 +203,9 @@ impl Run {
             Some(open) => open(positions).await,
             None => log.clone(),
         };
-        let mut input = Input::new(source_log, sources, table.number(&KeyKind::Clock.key(&[])).unwrap_or(0));
+        let watermark_ms = table.number(&KeyKind::Clock.key(&[])).unwrap_or(0);
+        stats.set_watermark(watermark_ms);
+        let mut input = Input::new(source_log, sources, watermark_ms);
         input.seek(&table.positions());
         // The status has positions if an earlier run has failed on this node.
         if hooks.classifier.is_some() && !stats.status().positions.is_empty() {
@@ -237,6 +247,7 @@ impl Run {
             trimmed_at: opening,
             shrinking: Shrinking::default(),
             last_state: hooks.last_state,
+            last_rows: hooks.last_rows,
             pending,
         };
         run.results.priority = if hooks.table.is_some() { Priority::Draining } else { run.priority() };
@@ -448,6 +459,7 @@ impl Run {
             bytes += size_of::<Change>() + key.len() + value.as_ref().map_or(0, Bytes::len);
             Change { key: KeyKind::State.key(&key), value }
         }));
+        self.stats.set_watermark(watermark_ms);
         if bytes > 0 {
             self.pend(KeyKind::Clock.key(&[]), Some(stored_number(watermark_ms)));
         }
@@ -515,6 +527,13 @@ impl Run {
         self.send().await?;
         if self.pending.1.is_some() {
             self.write(Entry::default()).await?;
+        }
+        if self.last_rows.is_requested() {
+            let request = self.last_rows.clone();
+            if let Some(kept) = self.into_kept_table() {
+                request.send(Box::new(kept));
+            }
+            return Ok(());
         }
         self.shrink_before_end().await;
         if self.last_state.is_requested()

@@ -111,6 +111,7 @@ impl Binder<'_> {
         let Expression::Constant(Value::Text(text)) = &bound.expression else {
             return Ok(Bound { types: column.types(), ..bound });
         };
+        self.check_literal_year(at, column.scalar.kind(), text)?;
         let unlimited = column.unlimited();
         let value = read_literal(unlimited, &self.literal_text(at, column, text)?)
             .map_err(|why| self.bind_error(at, why))?;
@@ -253,7 +254,7 @@ impl Binder<'_> {
             | Scalar::Bytes => Modifier::Declared(to.scalar),
             _ => Modifier::None,
         };
-        let target = Target { to: to.scalar.kind(), levels: to.levels, modifier };
+        let target = self.checking_year(Target { to: to.scalar.kind(), levels: to.levels, modifier }, &value);
         let cast = self.plain_call(at, Operation::Cast(target), vec![value])?.with_type(to);
         Ok(Bound { expression: self.narrowed(at, Some(to), cast.expression)?, ..cast })
     }

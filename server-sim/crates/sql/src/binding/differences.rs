@@ -15,6 +15,13 @@ use crate::values::{Type, Types, Value};
 
 const WIDE_REAL: &str = "a REAL is computed with 64 bits from its printed digits, so the digits after the sixth can differ: use DOUBLE PRECISION";
 
+const NULL_PART: &str = "-> and #> give NULL for JSON's null here, so IS NULL is also true for it: use ->> or #>> to accept that, or ? to test for a missing key";
+
+fn is_json_part(value: &Bound) -> bool {
+    let Expression::Call { operation, .. } = &value.expression else { return false };
+    operation.function().is_some_and(|function| matches!(function.name, "->" | "#>"))
+}
+
 impl Binder<'_> {
     pub(super) fn note_difference(&self, operation: &Operation, of: &[Bound]) {
         let name = operation.function().map_or("", |function| function.name);
@@ -39,6 +46,9 @@ impl Binder<'_> {
                 if of.iter().any(|one| scalar_of(one.types) == Some(Scalar::Real)) =>
             {
                 self.warn(WIDE_REAL.to_owned());
+            }
+            (Operation::IsNull, _, [value]) if !self.rules.session.jsonb && is_json_part(value) => {
+                self.warn(NULL_PART.to_owned());
             }
             (_, "||", _) if of.iter().all(is_scalar_json) => {
                 self.warn("|| of two JSON scalars gives text: use JSON_BUILD_ARRAY for an array".to_owned());

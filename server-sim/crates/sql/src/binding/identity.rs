@@ -85,7 +85,8 @@ fn name(operation: &Operation) -> String {
         Operation::Aggregate(index) => return format!("#{index}"),
         Operation::Cast(Target { to, levels, modifier }) => {
             let modifier = match modifier {
-                Modifier::None => String::new(),
+                // The check changes no accepted value, so a query that gains it keeps its state.
+                Modifier::None | Modifier::FullYear => String::new(),
                 Modifier::Round => " ROUND".to_owned(),
                 Modifier::Declared(scalar) => format!(" AS {}", ColumnType::from(*scalar)),
                 Modifier::Length(length) => format!(" {length}"),

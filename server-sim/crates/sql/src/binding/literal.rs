@@ -120,6 +120,7 @@ impl Binder<'_> {
         if self.follows_postgres() || self.has_zoned_time(Some(target.to)) {
             return self.declared_cast(at, Bound::text(text), self.column_type(&literal.data_type)?);
         }
+        self.check_literal_year(at, target.to, text)?;
         let value = target.cast(&Value::text(text.as_str())).map_err(|why| self.error(at, why))?;
         // An old node must be able to parse the same text.
         if !self.rules.standard_syntax && !is_released_time(target.to, text) {
@@ -216,6 +217,7 @@ impl Binder<'_> {
         if self.is_declared(&value.expression) || self.has_zoned_time(Some(target.to)) {
             return self.declared_cast(self.at, value, self.column_type(data_type)?);
         }
+        let target = self.checking_year(target, &value);
         let cast = self.call(self.at, Operation::Cast(target), vec![value])?;
         // Next to a declared column, this constant is no number literal.
         Ok(match cast.expression {

@@ -20,6 +20,7 @@ mod differences;
 mod expected_types;
 mod expression;
 mod from;
+mod full_years;
 mod grouping;
 mod grouping_sets;
 pub(crate) mod identity;

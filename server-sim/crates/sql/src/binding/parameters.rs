@@ -151,6 +151,7 @@ impl Binder<'_> {
             _ => None,
         };
         let read = read.unwrap_or(Ok(evaluated)).and_then(|read| self.narrowed_value(column, read));
+        let read = read.and_then(|read| self.check_written_year(column.types().only(), &read).map(|()| read));
         let read = read.map_err(|why| why.about(format_args!("column {}", column.name)));
         read.map_err(|why| self.bind_error(at, why))
     }

@@ -1,7 +1,7 @@
 //! Binds the name `record`, under which a PostgreSQL session shows `*` of an undeclared stream.
 //!
-//! A field of that name wins in the rows that have it. The name means only that field wherever a whole row would be of
-//! no use, so `record IS NULL` and `SUM(record)` keep their meaning.
+//! A field of that name wins in the rows that have it. In a definition, and in strict mode on other ports, the name
+//! means the row only as an operand that is read as JSON.
 
 use super::call::name_of;
 use super::json_operands::without_parentheses;
@@ -55,10 +55,8 @@ impl Binder<'_> {
     pub(super) fn means_whole_row(&self, field: &str) -> bool {
         // A definition is bound again without its session.
         let is_shown = self.rules.session.column_labels && !self.is_definition;
-        field == WHOLE_ROW
-            && self.levels > 0
-            && !self.scope.groups_by_record
-            && self.reads_json.map_or(is_shown, |reads_json| reads_json && (is_shown || self.rules.strict))
-            && self.corrects()
+        let is_read_as_json =
+            self.rules.strict && self.reads_json == Some(true) && !self.scope.groups_by_record;
+        field == WHOLE_ROW && self.levels > 0 && (is_shown || is_read_as_json) && self.corrects()
     }
 }

@@ -7,7 +7,8 @@ use crate::values::interval::{Interval, SECOND};
 use crate::values::number::integer;
 use crate::values::time::to_timestamp;
 use crate::values::{Type, Value, quoted};
-use hstreamdb_proto::sql_error::SqlState;
+use hstreamdb_proto::sql_error::{Fault, SqlState};
+use hstreamdb_proto::sql_value::pg_datetime::has_short_year;
 use std::borrow::Cow;
 
 /// The target type of a cast: `to`, possibly nested in arrays.
@@ -29,8 +30,19 @@ pub(crate) enum Modifier {
     Length(u32),
     /// Rounds to the nearest integer instead of down.
     Round,
+    /// Refuses the text of a date that begins with a short year.
+    FullYear,
     /// PostgreSQL's cast to this type, which has more rules than the others express.
     Declared(Scalar),
+}
+
+/// Refuses a text such as `03-04-24`, whose date depends on the order of its fields.
+pub(crate) fn check_year(value: &Value<'_>) -> Result<(), Fault> {
+    if matches!(value, Value::Text(date) if has_short_year(date)) {
+        let expected = "a DATE that begins with a four-digit year: use TO_DATE or TO_TIMESTAMP with a format";
+        return Err(value.input_error(SqlState::InvalidDatetime, expected));
+    }
+    Ok(())
 }
 
 impl Target {
@@ -54,6 +66,9 @@ impl Target {
     fn scalar<'a>(self, value: &Value<'a>) -> Outcome<'a> {
         if let Modifier::Declared(scalar) = self.modifier {
             return declared(scalar, value);
+        }
+        if self.modifier == Modifier::FullYear {
+            check_year(value)?;
         }
         let to = self.to;
         let refused = || value.type_error(&format!("what a cast to {} takes", to.name()));

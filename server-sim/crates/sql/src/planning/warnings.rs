@@ -149,9 +149,11 @@ impl Builder<'_> {
                 self.graph.stack.note_history(is_copy);
                 self.graph.stack.copies_fixed_values |= is_copy;
             }
-            Warning::Lookup { .. }
-            | Warning::SubqueryLookup { .. }
-            | Warning::LateJoinRows(_)
+            Warning::Lookup { .. } | Warning::SubqueryLookup { .. } => {
+                self.graph.stack.traits.looks_up_rows |= !self.is_copy();
+                self.graph.stack.traits.needs_tables = true;
+            }
+            Warning::LateJoinRows(_)
             | Warning::UnmatchedRows(_)
             | Warning::EventTimeOrder(_)
             | Warning::FollowingRows(_)

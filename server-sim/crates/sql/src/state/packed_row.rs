@@ -3,6 +3,8 @@
 //! A field has the number of its name, the length of its value together with the number of its label, and the value
 //! without the label. Unpacking gives the same bytes again, and neither direction parses a value. The format is not
 //! stored.
+//!
+//! A row of a table omits its last fields if their columns were appended in memory, and they have their defaults.
 
 use super::state_codec::{sized, write_sized};
 use crate::values::Value;
@@ -24,6 +26,9 @@ const MAX_LABELLED_BYTES: usize = 128;
 pub(crate) struct Names {
     list: Vec<Box<[u8]>>,
     numbers: HashMap<Box<[u8]>, usize>,
+    /// The packed default of each appended column, and the position of the first.
+    defaults: Vec<Box<[u8]>>,
+    first_default: usize,
 }
 
 impl Names {
@@ -35,11 +40,28 @@ impl Names {
     pub(crate) fn len(&self) -> usize {
         self.list.len()
     }
+
+    /// The packed field that a row has at a position beyond its end.
+    #[inline]
+    pub(super) fn default_at(&self, position: usize) -> Option<&[u8]> {
+        self.defaults.get(position.checked_sub(self.first_default)?).map(|field| &**field)
+    }
+}
+
+/// Gives all rows a further field, which is a Struct with one member. They have `position` fields so far.
+pub(super) fn append_default(names: &mut Arc<Names>, position: usize, field: &[u8]) {
+    let mut packed = Vec::new();
+    pack(&mut packed, names, field);
+    let names = Arc::make_mut(names);
+    if names.defaults.is_empty() {
+        names.first_default = position;
+    }
+    names.defaults.push(packed.into());
 }
 
 fn add_name(names: &mut Arc<Names>, name: &[u8]) -> Option<usize> {
     (names.len() < MAX_NAMES && name.len() <= MAX_NAME_BYTES).then(|| {
-        let Names { list, numbers } = Arc::make_mut(names);
+        let Names { list, numbers, .. } = Arc::make_mut(names);
         numbers.insert(name.into(), list.len());
         list.push(name.into());
         list.len() - 1
@@ -49,7 +71,9 @@ fn add_name(names: &mut Arc<Names>, name: &[u8]) -> Option<usize> {
 /// Appends the packed form of the fields of a Struct.
 pub(super) fn pack(out: &mut Vec<u8>, names: &mut Arc<Names>, fields: &[u8]) {
     let mut next = 0;
-    for (name, value) in struct_codec::entries(fields).map_while(|entry| entry) {
+    let mut end = out.len();
+    for (position, (name, value)) in struct_codec::entries(fields).map_while(|entry| entry).enumerate() {
+        let start = out.len();
         // Most rows have their fields in the same order.
         let expected = names.list.get(next).is_some_and(|known| **known == *name).then_some(next);
         let number = expected.or_else(|| names.number(name)).or_else(|| add_name(names, name));
@@ -61,7 +85,12 @@ pub(super) fn pack(out: &mut Vec<u8>, names: &mut Arc<Names>, fields: &[u8]) {
         let (label, bytes) = split_label(value).unwrap_or((LABELS.len(), value));
         write_varint(out, (bytes.len() << LABEL_BITS | label) as u64);
         out.extend_from_slice(bytes);
+        if names.default_at(position) != Some(&out[start..]) {
+            end = out.len();
+        }
     }
+    // Equal rows must have equal bytes, whether they were written before a column was appended or after it.
+    out.truncate(end);
 }
 
 /// The bytes before the label and before the text in the encoding of `{"label": "text"}`.

@@ -2,7 +2,7 @@
 
 use super::index::{BUILD_BYTES, BUILD_ROW_BYTES, Index, id_of, write_entry};
 use super::key_range::KeyRange;
-use super::packed_row::{Field, Names, pack};
+use super::packed_row::{Field, Names, append_default, pack};
 use super::row_tree::RowTree;
 use super::state_codec::{sized, write_sized};
 use crate::values::Value;
@@ -84,6 +84,11 @@ impl RowStore {
             tree.replace(key, part, buffer, |old| indexes.update(names, key, [old, Some(buffer)]));
         reset(buffer);
         has_changed
+    }
+
+    /// Gives all rows a further field without rewriting them. Each row must have `position` fields so far.
+    pub(crate) fn append_default(&mut self, position: usize, field: &[u8]) {
+        append_default(&mut self.names, position, field);
     }
 
     /// Returns whether the key had a row.
@@ -228,7 +233,14 @@ impl<'a> StoredRow<'a> {
 
     #[inline]
     pub(crate) fn each_field(mut self) -> impl Iterator<Item = Field<'a>> {
-        std::iter::from_fn(move || Field::take(self.names, &mut self.packed))
+        let mut position = 0;
+        std::iter::from_fn(move || {
+            if self.packed.is_empty() {
+                self.packed = self.names.default_at(position)?;
+            }
+            position += 1;
+            Field::take(self.names, &mut self.packed)
+        })
     }
 
     /// The values in the order of the fields. A damaged one is NULL.

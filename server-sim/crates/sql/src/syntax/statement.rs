@@ -159,7 +159,13 @@ impl Cursor<'_> {
         // Nothing depends on a query or a connector.
         let cascades = !self.take_words(&["RESTRICT"]) && self.take_standard("CASCADE");
         if cascades && matches!(kind, Kind::Stream | Kind::View) {
-            return catalog(CatalogCommand::DropCascade { kind, name, if_exists });
+            let mut with_subscriptions = false;
+            if self.take_words(&["WITH"]) {
+                ["(", "SUBSCRIPTIONS", "="].into_iter().try_for_each(|token| self.expect(token))?;
+                with_subscriptions = self.one_of(&BOOLEANS)?;
+                self.expect(")")?;
+            }
+            return catalog(CatalogCommand::DropCascade { kind, name, if_exists, with_subscriptions });
         }
         plain(engine::Statement::Drop { kind, name, if_exists })
     }

@@ -85,6 +85,11 @@ pub(crate) enum Piece {
     Excluded(ColumnName),
 }
 
+/// Whether a qualifier names the proposed row of `ON CONFLICT`. Some libraries quote every name.
+fn names_excluded(token: &Token) -> bool {
+    is_word(token, "EXCLUDED") || matches!(token, Token::Word(word) if word.value == "excluded")
+}
+
 impl Cursor<'_> {
     /// Parses a statement that changes the rows of a table, if one is next.
     pub(super) fn change_statement(
@@ -284,7 +289,7 @@ impl Cursor<'_> {
                     self.skip(2);
                     Piece::Parameter(format!(":{}", source.token(at + 1)))
                 }
-                word if is_qualifier && has_excluded && is_word(&word, "EXCLUDED") => {
+                word if is_qualifier && has_excluded && names_excluded(&word) => {
                     self.skip(2);
                     let is_quoted = matches!(self.peek(0), Token::Word(word) if word.quote_style.is_some());
                     Piece::Excluded(ColumnName { at: self.at(), name: self.name("a column")?, is_quoted })

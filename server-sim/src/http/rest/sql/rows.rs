@@ -75,7 +75,7 @@ pub(super) async fn reply(
         if reply.column == "record_id" {
             page.warnings.extend(unknown_outcome.map(|text| warning(text.to_owned())));
         }
-        page.warnings.extend(reply.side_warning.take().map(warning));
+        page.warnings.extend(reply.side_warnings.drain(..).map(warning));
         page.rows = reply.into_rows();
         return respond((page, None), false).await;
     };

@@ -7,7 +7,7 @@ use crate::binding::MAX_SOURCES;
 use crate::logical::table::TablePlan;
 use crate::logical::table_change::{ChangeAction, ChangePlan, Matches};
 use crate::operators::current_rows::{CurrentRows, TableNotes};
-use crate::operators::materialize::{SourceCheck, Table};
+use crate::operators::materialize::{SourceCheck, Table, TableRows};
 use crate::operators::node::{Node as _, Outcome};
 use crate::operators::pipeline::add_prefix;
 use crate::state::row_store::RowStore;
@@ -16,7 +16,8 @@ use hstream_query::internal::{
     Applied, Cause, ChangeError, Effects, Execution, IndexKey, RowChange, RowSnapshot, TableOperator,
     TableStatement,
 };
-use hstream_query::{part_of, state_prefix};
+use hstream_query::{PARTS, part_of, state_prefix};
+use std::any::Any;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -44,6 +45,15 @@ pub(crate) struct OwnedTable {
     uncommitted_bytes: usize,
     /// The watermark of the last step. `None` before the first.
     watermark_ms: Option<u64>,
+}
+
+/// The state that a table passes to its next operator.
+struct KeptRows {
+    plan: TablePlan,
+    prefix: [u8; 5],
+    rows: TableRows,
+    /// The keys and states of all other entries.
+    others: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
 impl OwnedTable {
@@ -204,6 +214,26 @@ impl TableOperator for OwnedTable {
 
     fn echo(&self, change: RowChange<'_>) -> Result<Output, SqlError> {
         echo(&self.table.plan, change)
+    }
+
+    fn take_rows(&mut self) -> Option<Box<dyn Any + Send>> {
+        let mut others = Vec::new();
+        for part in 0..PARTS {
+            self.entries(part, false, &mut |key, state| others.push((key.to_vec(), state.to_vec())));
+        }
+        let rows = self.table.take_rows()?;
+        Some(Box::new(KeptRows { plan: self.table.plan.clone(), prefix: self.prefix, rows, others }))
+    }
+
+    fn adopt_rows(&mut self, rows: Box<dyn Any + Send>) -> Result<bool, SqlError> {
+        let Ok(kept) = rows.downcast::<KeptRows>() else { return Ok(false) };
+        if kept.prefix != self.prefix || !self.table.adopt_rows(kept.rows, &kept.plan) {
+            return Ok(false);
+        }
+        for (key, state) in &kept.others {
+            self.replay(key, Some(state))?;
+        }
+        Ok(true)
     }
 
     fn replay(&mut self, key: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError> {

@@ -10,9 +10,9 @@ use super::json::at_keys;
 use super::navigation::{as_text, part};
 use super::number_format::NumberFormat;
 use super::time_conversions::{formatted_time, zone};
-use super::time_input::has_short_year;
 use super::time_template::Template;
 use super::{arrays, encodings, strings, time_conversions};
+use crate::expressions::cast::check_year;
 use crate::expressions::cast::to_array;
 use crate::expressions::function_entry::{Body, Function, Kernel, Outcome};
 use crate::values::time::Zone;
@@ -74,13 +74,8 @@ pub(crate) static ASTRONOMICAL_YEAR: Function =
     });
 
 /// Passes the operand of a cast on, unless it is a date whose meaning depends on a session's `DateStyle`.
-pub(crate) static FULL_YEAR: Function = Function::new("CAST OF TEXT", &[ANY], ANY, |of| match &of[0] {
-    Value::Text(date) if has_short_year(date) => {
-        let expected = "a DATE that begins with a four-digit year: use TO_DATE or TO_TIMESTAMP with a format";
-        Err(of[0].input_error(SqlState::InvalidDatetime, expected))
-    }
-    other => Ok(other.clone()),
-});
+pub(crate) static FULL_YEAR: Function =
+    Function::new("CAST OF TEXT", &[ANY], ANY, |of| check_year(&of[0]).map(|()| of[0].clone()));
 
 /// Gives an array a further dimension, unless it is empty.
 pub(crate) static AS_ROW: Function = Function::new("AS ROW", &[JSON], JSON, |of| {

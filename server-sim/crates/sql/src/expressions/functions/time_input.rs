@@ -10,7 +10,7 @@ use crate::values::interval::DAY;
 use crate::values::time::Zone;
 use chrono::{FixedOffset, NaiveDate, NaiveTime, TimeDelta};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
-use hstreamdb_proto::sql_value::pg_datetime::{self, DateOrder, EPOCH_DAY, Parts, Suffix};
+use hstreamdb_proto::sql_value::pg_datetime::{self, DateOrder, EPOCH_DAY, Parts, Suffix, has_short_year};
 
 /// Reads the strings in the operand of a cast, and leaves the rest to that cast. The further arguments are the type,
 /// the number of the [`DateOrder`], and the zone.
@@ -75,11 +75,6 @@ impl TimeReader {
             None => Ok(value.clone()),
         }
     }
-}
-
-/// Whether a cast would take one or two digits for the year, as in `01-02-03`.
-pub(super) fn has_short_year(text: &str) -> bool {
-    matches!(text.trim_start().as_bytes(), [b'0'..=b'9', b'-', ..] | [b'0'..=b'9', _, b'-', ..])
 }
 
 pub(crate) fn order_error(text: &str) -> Fault {

@@ -29,6 +29,7 @@ pub(crate) use partitioning::partitioner;
 pub(crate) use row_table::RowTable;
 pub(crate) use source_check::SourceCheck;
 pub(crate) use table::{MAX_ROW_BYTES, Table};
+pub(crate) use table_rows::TableRows;
 
 use crate::expressions::sort_key::SortKey;
 use crate::logical::operator_plans::Role;

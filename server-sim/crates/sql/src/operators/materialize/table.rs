@@ -129,7 +129,19 @@ impl Table {
     }
 
     pub(crate) fn is_current_row(&self, key: &[u8], state: &[u8]) -> bool {
-        self.rows.has_entry(key, state)
+        self.rows.has_entry(&self.plan, key, state)
+    }
+
+    /// Takes the rows out of a table that takes no further step, unless its journal lacks some of them.
+    pub(crate) fn take_rows(&mut self) -> Option<TableRows> {
+        (!self.omits_truncated && !self.is_busy()).then(|| std::mem::take(&mut self.rows))
+    }
+
+    /// Continues with the rows of a table with an earlier plan. Returns `false` if they need a replay.
+    pub(crate) fn adopt_rows(&mut self, rows: TableRows, earlier: &TablePlan) -> bool {
+        let Some(rows) = rows.with_appended_columns(earlier, &self.plan) else { return false };
+        self.rows = rows;
+        true
     }
 
     pub(crate) fn part_without_rows(&self, part: u32, each: &mut dyn FnMut(&[u8], &[u8])) {

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | 1, row id | the byte 0, and the columns in order as a Struct |
 
-use crate::logical::table::{TablePlan, partition_key};
+use crate::logical::table::{TableColumn, TablePlan, partition_key};
 use crate::operators::flow::{Origin, Output};
 use crate::operators::node::MAX_OUTPUT_BYTES;
 use crate::operators::results::{unreadable_state, write_field};
@@ -32,7 +32,7 @@ static MAX_LISTED_BYTES: LazyLock<usize> =
 
 /// Rows by their [ordered keys](ordered_key).
 #[derive(Debug, Default)]
-pub(super) struct TableRows {
+pub(crate) struct TableRows {
     store: RowStore,
     /// Whether changes have their old rows.
     pub(super) keeps_old_rows: bool,
@@ -172,7 +172,7 @@ impl TableRows {
     }
 
     /// Whether the replay of an entry would give a row that the table has. No row may be outdated.
-    pub(super) fn has_entry(&self, state_key: &[u8], state: &[u8]) -> bool {
+    pub(super) fn has_entry(&self, plan: &TablePlan, state_key: &[u8], state: &[u8]) -> bool {
         let ([ROW, id @ ..], [NO_PARTITION_KEY, fields @ ..]) = (state_key, state) else { return false };
         let mut key = Vec::new();
         let Some(current) =
@@ -180,12 +180,45 @@ impl TableRows {
         else {
             return false;
         };
-        // An earlier release may have encoded the same values differently.
-        current == fields || {
-            let mut replayed = RowStore::default();
-            replayed.insert(&key, 0, fields);
-            replayed.get(&key).map(StoredRow::fields) == Some(current)
+        if current == fields {
+            return true;
         }
+        // An entry lacks the columns that were appended in memory since it was written.
+        let mut completed = fields.to_vec();
+        for (_, column) in plan.kept().skip(struct_codec::entries(fields).count()) {
+            write_default(&mut completed, column);
+        }
+        // An earlier release may have encoded the same values differently.
+        let mut replayed = RowStore::default();
+        replayed.insert(&key, 0, &completed);
+        replayed.get(&key).map(StoredRow::fields) == Some(current)
+    }
+
+    /// Gives the rows the columns that `new` has after those of `old`. Returns `None` if the plans differ otherwise.
+    pub(super) fn with_appended_columns(mut self, old: &TablePlan, new: &TablePlan) -> Option<TableRows> {
+        let default = |column: &TableColumn| {
+            let mut field = Vec::new();
+            write_default(&mut field, column).map(|()| field)
+        };
+        // The default counts, because a replay would give it to the entries that lack the column.
+        let is_same = |(old, new): (&TableColumn, &TableColumn)| {
+            old.declared.data_type == new.declared.data_type && default(old) == default(new)
+        };
+        let appended = new.columns.get(old.columns.len()..)?;
+        let only_appends = old.columns.iter().zip(&new.columns).all(is_same)
+            && old.key == new.key
+            && old.source.lineage.former_names == new.source.lineage.former_names
+            && old.source.lineage.revisions == new.source.lineage.revisions;
+        if !only_appends {
+            return None;
+        }
+        for (position, column) in (old.columns.len()..).zip(appended) {
+            let field = default(column)?;
+            self.largest_row += field.len();
+            self.store.append_default(position, &field);
+        }
+        self.keeps_old_rows = false;
+        Some(self)
     }
 
     pub(super) fn has_outdated(&self) -> bool {
@@ -252,9 +285,14 @@ fn reshape(out: &mut Vec<u8>, plan: &TablePlan, stored: &Fields<'_>) -> Option<(
         match value.map(|value| (value, converted(plan, &column.declared, value))) {
             Some((value, None)) => struct_codec::copy_member(out, name, value),
             Some((_, Some(value))) => write_field(out, name, &value).ok()?,
-            None => write_field(out, name, &column.default_at(DateTime::UNIX_EPOCH).unwrap_or(Value::Null))
-                .ok()?,
+            None => write_default(out, column)?,
         }
     }
     Some(())
+}
+
+/// Appends the field that a column has in the rows that are older than it.
+fn write_default(out: &mut Vec<u8>, column: &TableColumn) -> Option<()> {
+    let value = column.default_at(DateTime::UNIX_EPOCH).unwrap_or(Value::Null);
+    write_field(out, &column.declared.name, &value).ok()
 }

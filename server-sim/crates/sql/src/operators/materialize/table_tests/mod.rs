@@ -1,5 +1,6 @@
 //! Tests of tables through the engine's interface: statements in, change records through the operator, rows out.
 
+mod appended_columns;
 mod capture;
 mod copies;
 mod forms;
