@@ -5,13 +5,12 @@ use super::query_progress::live_query;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
-use crate::query::SqlText;
+use crate::query::{Action, SqlText};
 use crate::query::{Definition, NewQuery, Queries, QueryDetails};
 use crate::routing::call::Call;
 use crate::routing::{paths, placement};
 use crate::store::now_ms;
 use crate::stream::check_name;
-use hstream_query::engine::{Command, Statement};
 use hstreamdb_proto::api::{self as wire, QueryType, TaskStatusPb};
 use hstreamdb_proto::partition::key_hash;
 use serde_json::Value;
@@ -183,7 +182,7 @@ pub(crate) async fn delete(node: &Access, request: wire::DeleteQueryRequest) -> 
 pub(crate) async fn parse(node: &Access, request: wire::ParseSqlRequest) -> Result<wire::ParseSqlResponse> {
     let queries = queries(node)?;
     match queries.parse(node.caller(), SqlText::new(&request.sql, queries.settings())).await?.0 {
-        Command::Statement(Statement::Select { query, emits: false, .. }) if !query.sources.is_empty() => {
+        Action::Select { query, emits: false, .. } if !query.sources.is_empty() => {
             let view = query.sources.into_iter().next().unwrap_or_default();
             let sql = wire::parse_sql_response::Sql::EvqSql(wire::ExecuteViewQuerySql { view });
             Ok(wire::ParseSqlResponse { sql: Some(sql) })

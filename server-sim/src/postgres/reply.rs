@@ -1,10 +1,10 @@
 //! The tags, columns and rows of statements other than `SELECT`.
 
 use crate::operations::structure::structure;
+use crate::query::Action;
 use crate::statement::Reply;
 use hstream_pgwire::{Column, Page};
-use hstream_query::engine::{Command, Kind, Statement};
-use hstream_query::internal::CatalogCommand;
+use hstream_query::engine::Kind;
 use hstreamdb_proto::parse::sql::code;
 use hstreamdb_proto::sql_value::pg_type::Base::{self, Bool, Int8, Jsonb, Text};
 use hstreamdb_proto::sql_value::pg_type::PgType;
@@ -50,22 +50,22 @@ pub(super) enum Listing {
 }
 
 impl Listing {
-    pub(super) fn of(command: &Command) -> Option<Listing> {
-        Some(match command {
-            Command::Statement(Statement::Show(Kind::Stream)) => Listing::Objects(&[
+    pub(super) fn of(action: &Action) -> Option<Listing> {
+        Some(match action {
+            Action::Show(Kind::Stream) => Listing::Objects(&[
                 ("name", "streamName", Text),
                 ("shards", "shardCount", Int8),
                 ("replicas", "replicationFactor", Int8),
                 ("retention_seconds", "backlogDuration", Int8),
             ]),
-            Command::Statement(Statement::Show(Kind::View)) => Listing::Objects(&[
+            Action::Show(Kind::View) => Listing::Objects(&[
                 ("name", "viewId", Text),
                 ("status", "status", Text),
                 ("query", "queryName", Text),
                 ("owner", "owner", Text),
                 ("sql", "sql", Text),
             ]),
-            Command::Statement(Statement::Show(Kind::Query)) => Listing::Objects(&[
+            Action::Show(Kind::Query) => Listing::Objects(&[
                 ("name", "id", Text),
                 ("status", "status", Text),
                 ("node", "nodeId", Int8),
@@ -76,24 +76,22 @@ impl Listing {
                 ("trouble", "trouble", Text),
                 ("warnings", "warnings", Jsonb),
             ]),
-            Command::Statement(Statement::Show(Kind::Connector)) => Listing::Objects(&[
+            Action::Show(Kind::Connector) => Listing::Objects(&[
                 ("name", "name", Text),
                 ("type", "type", Text),
                 ("target", "target", Text),
                 ("status", "status", Text),
                 ("owner", "owner", Text),
             ]),
-            Command::ShowFunctions => Listing::Objects(&[
+            Action::ShowFunctions => Listing::Objects(&[
                 ("name", "name", Text),
                 ("category", "category", Text),
                 ("signature", "signature", Text),
                 ("description", "description", Text),
             ]),
-            Command::Describe(..) | Command::Catalog(CatalogCommand::DescribeSelect(_)) => {
-                Listing::One("description", Jsonb)
-            }
-            Command::Catalog(CatalogCommand::ShowCreate(..)) => Listing::One("create_statement", Text),
-            Command::Statement(Statement::Explain(_)) => Listing::Plan,
+            Action::Describe(..) | Action::DescribeSelect(_) => Listing::One("description", Jsonb),
+            Action::ShowCreate(..) => Listing::One("create_statement", Text),
+            Action::Explain(_) => Listing::Plan,
             _ => return None,
         })
     }

@@ -9,14 +9,13 @@ use super::settings::{CatalogSettings, for_statement, outside_search_path};
 use super::writes;
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::in_place;
+use crate::query::{Action, in_place};
 use crate::routing::call::Call;
 use crate::statement::{self, Described, Options, Prepared};
 use futures::future::BoxFuture;
 use hstream_pgwire::{
     self as pgwire, Column, Description, Error, Handle, Kind, Outcome, Parameters, Result, Settings,
 };
-use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{
     ParameterSet, ResultColumn, Session, SessionFacts, SessionUse, TypedParameters,
 };
@@ -50,16 +49,14 @@ impl SessionStatement {
         let described = Described::new(&node, &sql, given, for_statement(settings))
             .await
             .map_err(|error| pg_error(&error, &sql))?;
-        let listing = Listing::of(&described.command);
-        let (kind, tag) = match (&described.command, listing) {
+        let listing = Listing::of(&described.action);
+        let (kind, tag) = match (&described.action, listing) {
             (_, Some(listing)) => (Kind::Read, listing.tag()),
-            (Command::Statement(Statement::Select { emits: true, .. }), _) => (Kind::Changes, "SELECT"),
-            (Command::Statement(Statement::Select { .. }), _) => (Kind::Read, "SELECT"),
-            (command, _) if writes::changes_rows(command) => {
-                (Kind::Insert, reply::change_tag(&described.sql))
-            }
+            (Action::Select { emits: true, .. }, _) => (Kind::Changes, "SELECT"),
+            (Action::Select { .. }, _) => (Kind::Read, "SELECT"),
+            (action, _) if writes::changes_rows(action) => (Kind::Insert, reply::change_tag(&described.sql)),
             // It stores nothing, so a transaction can still roll back.
-            (command, _) if statement::is_skipped_index(&node, command) => (Kind::Read, "CREATE INDEX"),
+            (action, _) if statement::is_skipped_index(&node, action) => (Kind::Read, "CREATE INDEX"),
             _ => (Kind::Write, reply::definition_tag(&sql)),
         };
         let column = |ResultColumn { name, field, pg_type }| Column { name, field, pg_type };
@@ -146,7 +143,7 @@ impl SessionStatement {
                 Err(Error::result_type_changed())
             }
             statement::Outcome::Rows(mut rows) => {
-                rows.0.warnings.extend(statement::missing_keys(&node, &self.described.command));
+                rows.0.warnings.extend(statement::missing_keys(&node, &self.described.action));
                 read.rows(*rows).await
             }
             statement::Outcome::Changes(changes) => Ok(read.changes(changes)),
@@ -199,7 +196,7 @@ impl pgwire::Statement for SessionStatement {
     }
 
     fn reads_rows(&self) -> bool {
-        matches!(&self.described.command, Command::Statement(Statement::Select { query, .. }) if !query.sources.is_empty())
+        matches!(&self.described.action, Action::Select { query, .. } if !query.sources.is_empty())
     }
 
     fn reads_local_time(&self) -> bool {

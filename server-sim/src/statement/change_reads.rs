@@ -5,10 +5,9 @@ use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::warnings::check_complete;
-use crate::query::{Settings, SqlText};
+use crate::query::{Action, Settings, SqlText};
 use crate::routing::call::Call;
 use bytes::Bytes;
-use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{Effect, Holder, StateMemory, StatementRead, TableStatement, Verb, step_limit};
 use hstreamdb_proto::sql_error::SqlState;
 use std::time::Duration;
@@ -68,9 +67,7 @@ impl Inputs {
         let text =
             SqlText { parameters, ..SqlText::new(sql, Settings::new(None).with_defaults(*is_strict, false)) };
         let text = typed_parameters.as_ref().map_or(text, |typed| text.in_session(typed));
-        let (Command::Statement(Statement::Select { query, .. }), parsed) =
-            queries(node)?.parse(node.caller(), text).await?
-        else {
+        let (Action::Select { query, .. }, parsed) = queries(node)?.parse(node.caller(), text).await? else {
             return Err(ServerError::new(Class::QueryEngineFailed, "the read of a statement is no SELECT"));
         };
         let selection = Selection { query, parsed };

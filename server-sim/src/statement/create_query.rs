@@ -4,14 +4,12 @@ use super::outcome::Reply;
 use crate::error::{Class, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::{create_named, queries};
-use crate::query::{Definition, NewQuery, Parsed};
-use hstream_query::engine::{Command, Statement};
+use crate::query::{Definition, NewQuery, Parsed, QueryCreation, QueryTarget};
 
 /// Creates a query that is named after its result.
-pub(super) async fn create_query(node: &Access, statement: &Statement, parsed: &Parsed) -> Result<Reply> {
+pub(super) async fn create_query(node: &Access, creation: &QueryCreation, parsed: &Parsed) -> Result<Reply> {
     let queries = queries(node)?;
-    let is_insert = matches!(statement, Statement::InsertSelect { .. });
-    let statement = parsed.new_statement(Command::Statement(statement.clone()))?;
+    let statement = parsed.statement_of(creation.clone());
     let chose_start = parsed.outline.has_start || queries.replaced(&statement).is_some();
     let other = queries.earlier_writer(&statement).filter(|other| {
         parsed.accepts_existing() && !other.terminated && other.check_see(node.caller()).is_ok()
@@ -35,7 +33,10 @@ pub(super) async fn create_query(node: &Access, statement: &Statement, parsed: &
         reply.side_warnings.extend(queries.skipped_by_stream_query(&created));
     }
     // With the edition, the same statement over a table runs once, and fills the columns by position.
-    if parsed.settings.from_earliest && is_insert && !parsed.outline.words.has("EMIT") {
+    if parsed.settings.from_earliest
+        && creation.into == QueryTarget::Stream
+        && !parsed.outline.words.has("EMIT")
+    {
         reply.side_warnings.extend(queries.filled_by_name(&created));
     }
     Ok(reply)
@@ -48,22 +49,20 @@ pub(super) fn created_row(query: &Definition) -> Reply {
 /// Like [`create_query`], for `IF NOT EXISTS`.
 pub(super) async fn create_if_missing(
     node: &Access,
-    statement: &Statement,
+    creation: &QueryCreation,
     parsed: &Parsed,
 ) -> Result<Reply> {
-    let created = match create_query(node, statement, parsed).await {
+    let created = match create_query(node, creation, parsed).await {
         // A concurrent statement has taken the query's name. A second attempt finds its result, if that has the same
         // name.
-        Err(error) if error.class() == Some(Class::QueryExists) => {
-            create_query(node, statement, parsed).await
-        }
+        Err(error) if error.class() == Some(Class::QueryExists) => create_query(node, creation, parsed).await,
         created => created,
     };
     match created {
         Err(error) if matches!(error.class(), Some(Class::StreamExists | Class::ViewExists)) => {
             Ok(Reply::default().with_warnings(queries(node)?.other_table(
                 node.caller(),
-                statement,
+                creation,
                 &parsed.context,
             )))
         }

@@ -7,26 +7,18 @@ use crate::error::{Class, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::operations::stream;
-use crate::query::Parsed;
-use hstream_query::engine::Options;
+use crate::query::{Parsed, StreamCreation};
 use hstream_query::internal::Schema;
 use hstreamdb_proto::management::{ChosenStreamSettings, Comparison, CreateLimitedStreamRequest};
-use std::sync::Arc;
 
 /// Default retention of a stream created by SQL, in seconds.
 const DEFAULT_RETENTION_SECS: u32 = 7 * 24 * 3600;
 
 /// Creates a stream. With `if_not_exists`, an existing stream gives no row, or warnings if its settings or columns
 /// differ.
-pub(super) async fn create_stream(
-    node: &Access,
-    parsed: &Parsed,
-    name: String,
-    options: &Options,
-    (retention_bytes, idempotency_window_secs): (Option<u64>, Option<u32>),
-    schema: Option<Arc<Schema>>,
-    if_not_exists: bool,
-) -> Result<Reply> {
+pub(super) async fn create_stream(node: &Access, creation: StreamCreation, parsed: &Parsed) -> Result<Reply> {
+    let StreamCreation { name, schema, options, retention_bytes, idempotency_window_secs, if_not_exists } =
+        creation;
     let if_not_exists = if_not_exists || parsed.accepts_existing();
     let default_secs = if parsed.settings.keeps_records { 0 } else { DEFAULT_RETENTION_SECS };
     let chosen = ChosenStreamSettings {

@@ -2,41 +2,34 @@
 //! called does so, because the owner may run an earlier release.
 
 use super::create_query::created_row;
-use super::outcome::{Reply, unsupported};
+use super::outcome::Reply;
 use super::owner;
 use crate::error::{Code, Result};
 use crate::node_state::access::Access;
 use crate::operations::connector;
 use crate::operations::query::queries;
-use crate::query::Parsed;
+use crate::query::{Action, Parsed};
 use crate::routing::call::Call;
-use hstream_query::engine::{Command, Statement};
 use hstreamdb_proto::api::CreateConnectorRequest;
-use hstreamdb_proto::parse::sql::with_option;
 
 /// Runs any statement on its owner, unless it accepts an existing resource.
-pub(super) async fn run(node: &Access, call: &Call, command: Command, parsed: &Parsed) -> Result<Reply> {
-    match command {
-        Command::Statement(Statement::CreateConnector { .. }) => {
-            Box::pin(create_connector(node, call, command, parsed)).await
+pub(super) async fn run(node: &Access, call: &Call, action: Action, parsed: &Parsed) -> Result<Reply> {
+    match action {
+        Action::CreateConnector { request, if_not_exists } => {
+            Box::pin(create_connector(node, call, request, if_not_exists, parsed)).await
         }
         _ if parsed.outline.stores_query && parsed.accepts_existing() => {
-            Box::pin(create_missing_query(node, call, command, parsed)).await
+            Box::pin(create_missing_query(node, call, action, parsed)).await
         }
-        _ => owner::run(node, call, command, parsed).await,
+        _ => owner::run(node, call, action, parsed).await,
     }
 }
 
-async fn create_missing_query(
-    node: &Access,
-    call: &Call,
-    command: Command,
-    parsed: &Parsed,
-) -> Result<Reply> {
+async fn create_missing_query(node: &Access, call: &Call, action: Action, parsed: &Parsed) -> Result<Reply> {
     let queries = queries(node)?;
-    let new = parsed.new_statement(command.clone()).ok();
+    let new = parsed.new_statement(action.clone()).ok();
     // The clause `IF NOT EXISTS` returns a row only for a new resource.
-    let has_row = !matches!(command, Command::IfNotExists(_));
+    let has_row = !matches!(&action, Action::CreateQuery(creation) if creation.if_not_exists);
     let find = || {
         let (stored, warning) = queries.accepted(node.caller(), new.as_ref()?, parsed)?;
         Some(if has_row { created_row(&stored) } else { Reply::default() }.with_warnings(warning))
@@ -44,7 +37,7 @@ async fn create_missing_query(
     if let Some(reply) = find() {
         return Ok(reply);
     }
-    match owner::run(node, call, command, parsed).await {
+    match owner::run(node, call, action, parsed).await {
         // A concurrent statement has created it.
         Err(error) if error.code() == Code::AlreadyExists => {
             queries.refresh_names().await;
@@ -54,26 +47,20 @@ async fn create_missing_query(
     }
 }
 
-async fn create_connector(node: &Access, call: &Call, command: Command, parsed: &Parsed) -> Result<Reply> {
-    let Command::Statement(Statement::CreateConnector { name, is_source, target, if_not_exists, config }) =
-        command.clone()
-    else {
-        return Err(unsupported());
-    };
-    let given = CreateConnectorRequest {
-        name,
-        r#type: if is_source { "SOURCE" } else { "SINK" }.to_owned(),
-        target,
-        config,
-    };
-    let (command, parsed) = match connector::config_with_defaults(node, &given, parsed.settings) {
-        Some(_) => {
-            let text = with_option(&parsed.text, "keep_position", "TRUE");
-            queries(node)?.parse_instead(node.caller(), parsed, &text)?
-        }
-        None => (command, parsed.clone()),
-    };
-    let created = owner::run(node, call, command, &parsed).await;
+async fn create_connector(
+    node: &Access,
+    call: &Call,
+    given: CreateConnectorRequest,
+    if_not_exists: bool,
+    parsed: &Parsed,
+) -> Result<Reply> {
+    let mut request = given.clone();
+    let mut parsed = parsed.clone();
+    if let Some(config) = connector::config_with_defaults(node, &given, parsed.settings) {
+        request.config = config;
+        parsed.keeps_position = true;
+    }
+    let created = owner::run(node, call, Action::CreateConnector { request, if_not_exists }, &parsed).await;
     let may_exist =
         created.as_ref().map_or_else(|error| error.code() == Code::AlreadyExists, |_| if_not_exists);
     if may_exist

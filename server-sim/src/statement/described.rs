@@ -7,9 +7,9 @@ use crate::auth::Right;
 use crate::error::{Class, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::{Definition, Parsed, Settings, SqlText, in_place, without_stalling};
+use crate::query::{Action, Definition, Parsed, Settings, SqlText, in_place, without_stalling};
 use bytes::Bytes;
-use hstream_query::engine::{Command, Output, Statement};
+use hstream_query::engine::Output;
 use hstream_query::internal::{Description, ResultColumn, SessionUse, TypedParameters, Zone, ZoneUse};
 use hstreamdb_proto::parse::sql::RowChange;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
@@ -22,7 +22,7 @@ pub(crate) struct Described {
     /// The columns of a `SELECT` or of `RETURNING`.
     pub columns: Vec<ResultColumn>,
     /// The statement with stand-ins for its values and without the contents of its rows. It must not be run.
-    pub command: Command,
+    pub action: Action,
     /// The text in our spelling.
     pub sql: Arc<str>,
     /// As in [`Description::parameters`].
@@ -83,7 +83,7 @@ impl Described {
         }
         let mut prepared = prepared?;
         // The owner of a view may have changed its columns just now.
-        if matches!(&queries.views_of(&prepared.command)[..], [Some(view)] if !queries.runs_here(view))
+        if matches!(&queries.views_of(&prepared.action)[..], [Some(view)] if !queries.runs_here(view))
             && !prepared.waits_for_outcome()
         {
             queries.refresh_names().await;
@@ -91,11 +91,11 @@ impl Described {
             prepared = Prepared::of(node, queries.parse_cached(node.caller(), text)?);
         }
         let has_session = prepared.takes_parameters();
-        let Prepared { command, mut parsed, .. } = prepared;
-        let command = without_rows(command);
-        let views = queries.views_of(&command);
+        let Prepared { action, mut parsed, .. } = prepared;
+        let action = without_rows(action);
+        let views = queries.views_of(&action);
         let described = match has_session {
-            true => queries.describe_statement(node.caller(), &command, &parsed, &views).await,
+            true => queries.describe_statement(node.caller(), &action, &parsed, &views).await,
             false => Ok(Description::default()),
         };
         let Description { parameters, columns, plan, session_use } =
@@ -103,13 +103,13 @@ impl Described {
         types.splice(..parameters.len().min(types.len()), parameters);
         let context = &mut parsed.context;
         (context.attachment, context.tables) = (plan, Default::default());
-        let has_plan = match (&command, &views[..]) {
-            (Command::Statement(Statement::Select { query, emits: false, .. }), [Some(view)]) => {
+        let has_plan = match (&action, &views[..]) {
+            (Action::Select { query, emits: false, .. }, [Some(view)]) => {
                 // The view can have changed since the statement was parsed.
                 queries.schema_of(view)?.as_ref() == context.schemas.get(&view.result.name)
                     && in_place(sql.len(), || engine.is_view_read(query, context))
             }
-            (Command::ChangeTable(change), [Some(table)]) => table.sql == change.definition,
+            (Action::ChangeTable(change), [Some(table)]) => table.sql == change.definition,
             _ => false,
         };
         let sql = parsed.text.clone();
@@ -119,7 +119,7 @@ impl Described {
         Ok(Described {
             parameters,
             columns,
-            command,
+            action,
             sql,
             types: types.into(),
             session_use,
@@ -156,19 +156,20 @@ impl Described {
             }
             basis = self.basis.lock().clone();
         }
-        let is_current = |command| basis.has_views(&queries.views_of(command));
-        if basis.has_plan && basis.settings == settings && is_current(&self.command) {
+        let is_current = |action| basis.has_views(&queries.views_of(action));
+        if basis.has_plan && basis.settings == settings && is_current(&self.action) {
             let engine = queries.context().engine()?.internals();
             let mut parsed = basis.parsed.clone();
             parsed.context.typed_parameters = Some(values.clone());
-            let command = match &self.command {
-                Command::ChangeTable(_) => {
-                    without_stalling(&self.sql, &parsed.context, || engine.prepared_change(&parsed.context))
+            let action = match &self.action {
+                Action::ChangeTable(_) => {
+                    let bind = || engine.prepared_change(&parsed.context);
+                    without_stalling(&self.sql, &parsed.context, bind).map(Action::of).transpose()?
                 }
                 read => Some(read.clone()),
             };
-            if let Some(command) = command {
-                return Ok(Some(Prepared::of(node, (command, parsed))));
+            if let Some(action) = action {
+                return Ok(Some(Prepared::of(node, (action, parsed))));
             }
         }
         let text = match self.has_session {
@@ -177,11 +178,11 @@ impl Described {
         };
         let mut prepared = Box::pin(Prepared::new(node, text)).await?;
         let zone = settings.session.zone;
-        let uses_zone = basis.uses_zone || (!zone.is_utc() && converts_in_utc(node, &prepared.command));
+        let uses_zone = basis.uses_zone || (!zone.is_utc() && converts_in_utc(node, &prepared.action));
         prepared.warning = (uses_zone && !self.has_session).then(|| utc_warning(zone));
         let is_same =
-            is_current(&prepared.command) && prepared.parsed.context.schemas == basis.parsed.context.schemas;
-        if is_same || (self.columns.is_empty() && !matches!(self.command, Command::ChangeTable(_))) {
+            is_current(&prepared.action) && prepared.parsed.context.schemas == basis.parsed.context.schemas;
+        if is_same || (self.columns.is_empty() && !matches!(self.action, Action::ChangeTable(_))) {
             return Ok(Some(prepared));
         }
         match Box::pin(self.describe_again(node, settings)).await {
@@ -221,15 +222,13 @@ fn utc_warning(zone: Zone) -> String {
 
 /// Frees the bound rows of a change. With all columns of their target, they can be hundreds of times larger than their
 /// text.
-fn without_rows(mut command: Command) -> Command {
-    match &mut command {
-        Command::InsertRows { records, .. } => {
-            records.fill(Output { key: String::new(), record: Bytes::new() })
-        }
-        Command::ChangeTable(statement) => statement.bound = Arc::new(()),
+fn without_rows(mut action: Action) -> Action {
+    match &mut action {
+        Action::Insert { records, .. } => records.fill(Output { key: String::new(), record: Bytes::new() }),
+        Action::ChangeTable(statement) => statement.bound = Arc::new(()),
         _ => {}
     }
-    command
+    action
 }
 
 #[cfg(test)]
@@ -238,7 +237,7 @@ mod tests {
 
     #[test]
     fn a_described_insert_keeps_only_the_number_of_its_rows() {
-        let insert = |record: &'static str| Command::InsertRows {
+        let insert = |record: &'static str| Action::Insert {
             stream: "s".to_owned(),
             records: vec![Output { key: String::new(), record: record.into() }; 2],
         };

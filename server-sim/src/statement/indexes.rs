@@ -7,9 +7,9 @@ use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::detached::run_detached;
 use crate::operations::query::queries;
-use crate::query::{Definition, Parsed, invalid_sql, missing_column, without_stalling};
-use hstream_query::engine::{Command, Query};
-use hstream_query::internal::{CatalogCommand, Cause, CreateIndex, DropIndex, IndexedSource};
+use crate::query::{Action, Definition, Parsed, invalid_sql, missing_column, without_stalling};
+use hstream_query::engine::Query;
+use hstream_query::internal::{Cause, CreateIndex, DropIndex, IndexedSource};
 use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 
@@ -18,8 +18,8 @@ fn view_named(node: &Access, name: &str) -> Option<Arc<Definition>> {
 }
 
 /// Whether a statement is a `CREATE INDEX` that only warns, and so stores nothing.
-pub(crate) fn is_skipped_index(node: &Access, command: &Command) -> bool {
-    matches!(command, Command::Catalog(CatalogCommand::CreateIndex(CreateIndex { relation, .. }))
+pub(crate) fn is_skipped_index(node: &Access, action: &Action) -> bool {
+    matches!(action, Action::CreateIndex(CreateIndex { relation, .. })
         if view_named(node, relation).is_none() && is_keyless_table(node, relation))
 }
 

@@ -6,12 +6,11 @@ use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::Parsed;
+use crate::query::{Action, Parsed, TableChange};
 use crate::routing::call::Call;
 use crate::routing::forwarding::Destination;
 use crate::routing::paths;
-use hstream_query::engine::{Command, Kind, Statement};
-use hstream_query::internal::CatalogCommand;
+use hstream_query::engine::Kind;
 use hstreamdb_proto::api::{CommandQuery, CommandQueryResponse};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -20,11 +19,11 @@ use tokio::time::sleep;
 const MAX_ATTEMPTS: u32 = 20;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-pub(super) async fn run(node: &Access, call: &Call, command: Command, parsed: &Parsed) -> Result<Reply> {
-    let target = target(node, &command, parsed).await?;
-    let created = created_query(&command);
+pub(super) async fn run(node: &Access, call: &Call, action: Action, parsed: &Parsed) -> Result<Reply> {
+    let target = target(node, &action, parsed).await?;
+    let created = created_query(&action);
     if target.is_none() && created.is_none() {
-        return dispatch::run(node, call, command, parsed).await;
+        return dispatch::run(node, call, action, parsed).await;
     }
     let mut attempts = 1;
     loop {
@@ -41,7 +40,7 @@ pub(super) async fn run(node: &Access, call: &Call, command: Command, parsed: &P
         };
         let reply = match owner {
             Some(owner) => forward(node, call, owner, parsed).await,
-            None => dispatch::run(node, call, command.clone(), parsed).await,
+            None => dispatch::run(node, call, action.clone(), parsed).await,
         };
         if attempts == MAX_ATTEMPTS || !reply.as_ref().is_err_and(|error| call.try_reroute(error)) {
             return reply;
@@ -58,59 +57,60 @@ async fn forward(node: &Access, call: &Call, owner: Destination, parsed: &Parsed
 }
 
 /// Returns the resource whose owner must run the statement, or `None` if any node can.
-async fn target(node: &Access, command: &Command, parsed: &Parsed) -> Result<Option<(Owned, String)>> {
-    let statement = match command {
-        Command::Statement(statement) => statement,
-        Command::Catalog(CatalogCommand::CreateIndex(index)) => {
+async fn target(node: &Access, action: &Action, parsed: &Parsed) -> Result<Option<(Owned, String)>> {
+    let (kind, name) = match action {
+        Action::CreateIndex(index) => {
             return Ok(indexes::creating_query(node, index)?.map(|id| (Owned::Query, id)));
         }
-        Command::Catalog(CatalogCommand::DropIndex(index)) => {
+        Action::DropIndex(index) => {
             return Ok(indexes::dropping_query(node, index)?.map(|id| (Owned::Query, id)));
         }
-        // The owner of a table alters it, as it drops it.
-        Command::AlterTable { name, .. } | Command::ClearWarnings(name) => {
-            &Statement::Drop { kind: Kind::View, name: name.clone(), if_exists: false }
+        Action::CreateQuery(creation) if creation.or_replace => {
+            let replaced = queries(node)?.replaced(&parsed.statement_of(creation.clone()));
+            return Ok(replaced.map(|query| (Owned::Query, query.id.clone())));
         }
-        Command::SetHold { kind, name, .. }
-        | Command::Refresh(kind, name)
-        | Command::Catalog(CatalogCommand::SetOwner { kind, name, .. }) => {
-            &Statement::Drop { kind: *kind, name: name.clone(), if_exists: false }
-        }
-        _ => return Ok(None),
+        Action::CreateConnector { request, .. } => (Kind::Connector, &request.name),
+        Action::AlterTable(TableChange { name, .. }) | Action::ClearWarnings(name) => (Kind::View, name),
+        Action::Terminate(name) => (Kind::Query, name),
+        Action::Pause(kind @ (Kind::Query | Kind::Connector), name)
+        | Action::Resume(kind @ (Kind::Query | Kind::Connector), name)
+        | Action::Drop { kind, name, .. }
+        | Action::SetHold { kind, name, .. }
+        | Action::SetOwner { kind, name, .. }
+        | Action::Refresh(kind, name) => (*kind, name),
+        Action::CreateStream(_)
+        | Action::CreateQuery(_)
+        | Action::CreateTables(..)
+        | Action::AlterStream(_)
+        | Action::AlterColumns(..)
+        | Action::Pause(..)
+        | Action::Resume(..)
+        | Action::DropCascade { .. }
+        | Action::Insert { .. }
+        | Action::AppendSelected(_)
+        | Action::ChangeTable(_)
+        | Action::Select { .. }
+        | Action::Explain(_)
+        | Action::DescribeSelect(_)
+        | Action::Describe(..)
+        | Action::Show(_)
+        | Action::ShowCreate(..)
+        | Action::ShowFunctions => return Ok(None),
     };
-    let target = match statement {
-        Statement::Drop { kind: Kind::Query, name, .. }
-        | Statement::Terminate(name)
-        | Statement::Pause(Kind::Query, name)
-        | Statement::Resume(Kind::Query, name) => (Owned::Query, name.clone()),
-        Statement::CreateConnector { name, .. }
-        | Statement::Drop { kind: Kind::Connector, name, .. }
-        | Statement::Pause(Kind::Connector, name)
-        | Statement::Resume(Kind::Connector, name) => (Owned::Connector, name.clone()),
-        Statement::CreateStreamAs { or_replace: true, .. }
-        | Statement::CreateView { or_replace: true, .. } => {
-            match queries(node)?.replaced(&parsed.new_statement(command.clone())?) {
-                Some(query) => (Owned::Query, query.id.clone()),
-                None => return Ok(None),
-            }
-        }
-        Statement::Drop { kind: Kind::View, name, .. } => match queries(node)?.view(name).await {
+    Ok(match kind {
+        Kind::Stream => None,
+        Kind::Query => Some((Owned::Query, name.clone())),
+        Kind::Connector => Some((Owned::Connector, name.clone())),
+        Kind::View => match queries(node)?.view(name).await {
             // This node reports a missing view itself.
-            Err(error) if error.class() == Some(Class::ViewNotFound) => return Ok(None),
-            found => (Owned::Query, found?.id.clone()),
+            Err(error) if error.class() == Some(Class::ViewNotFound) => None,
+            found => Some((Owned::Query, found?.id.clone())),
         },
-        _ => return Ok(None),
-    };
-    Ok(Some(target))
+    })
 }
 
 /// Returns the name that a statement gives to its new query, unless that name is taken.
-fn created_query(command: &Command) -> Option<&str> {
-    let (Command::Statement(statement) | Command::IfNotExists(statement)) = command else { return None };
-    match statement {
-        Statement::CreateStreamAs { name, .. }
-        | Statement::CreateView { name, .. }
-        | Statement::InsertSelect { stream: name, .. } => Some(name),
-        _ => None,
-    }
+fn created_query(action: &Action) -> Option<&str> {
+    let Action::CreateQuery(creation) = action else { return None };
+    Some(&creation.name)
 }

@@ -9,11 +9,10 @@ use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
 use crate::operations::query::queries;
-use crate::query::{NewStatement, Parsed, SqlText, in_place};
+use crate::query::{Action, NewStatement, Parsed, QueryTarget, SqlText, in_place};
 use crate::routing::call::Call;
 use futures::future::BoxFuture;
-use hstream_query::engine::{Command, Statement};
-use hstream_query::internal::{CatalogCommand, SourceTables, TypedParameters};
+use hstream_query::internal::{SourceTables, TypedParameters};
 use std::sync::Arc;
 use tokio::time::{Instant, timeout};
 
@@ -29,7 +28,7 @@ pub(crate) struct Options {
 /// A statement with its parameters, parsed for one caller. It has had no effect yet.
 pub(crate) struct Prepared {
     node: Access,
-    pub(super) command: Command,
+    pub(super) action: Action,
     pub(super) parsed: Parsed,
     /// It is added to the reply of a checked definition.
     pub(super) warning: Option<String>,
@@ -73,8 +72,8 @@ impl Prepared {
         Prepared::new(node, SqlText::new(sql, queries(node)?.settings())).await
     }
 
-    pub(super) fn of(node: &Access, (command, parsed): (Command, Parsed)) -> Prepared {
-        Prepared { node: node.clone(), command, parsed, warning: None }
+    pub(super) fn of(node: &Access, (action, parsed): (Action, Parsed)) -> Prepared {
+        Prepared { node: node.clone(), action, parsed, warning: None }
     }
 
     /// Gives a statement that was bound earlier the current rights of its caller.
@@ -82,8 +81,8 @@ impl Prepared {
         Prepared { node: node.clone(), ..self }
     }
 
-    pub(crate) fn command(&self) -> &Command {
-        &self.command
+    pub(crate) fn action(&self) -> &Action {
+        &self.action
     }
 
     /// Whether a failed or missing row is an error.
@@ -93,7 +92,7 @@ impl Prepared {
 
     /// Returns the statement of a query that its caller names itself.
     pub(crate) fn into_new_query(self) -> Result<NewStatement> {
-        self.parsed.new_statement(self.command)
+        self.parsed.new_statement(self.action)
     }
 
     /// Returns the text with its defaults as options.
@@ -103,7 +102,7 @@ impl Prepared {
 
     /// Returns the name of the query that the statement accepts in place of a new one, unless the two differ.
     pub(crate) fn repeated_query(&self) -> Option<String> {
-        let new = self.parsed.new_statement(self.command.clone()).ok()?;
+        let new = self.parsed.new_statement(self.action.clone()).ok()?;
         let (stored, difference) =
             queries(&self.node).ok()?.accepted(self.node.caller(), &new, &self.parsed)?;
         difference.is_none().then(|| stored.id.clone())
@@ -123,9 +122,9 @@ impl Prepared {
 
     /// Returns the kind of the outcome, so that a protocol can refuse the statement or choose its limits.
     pub(crate) fn kind(&self) -> OutcomeKind {
-        match self.command {
-            Command::Statement(Statement::Select { emits: true, .. }) => OutcomeKind::Changes,
-            Command::Statement(Statement::Select { .. }) => OutcomeKind::Rows,
+        match self.action {
+            Action::Select { emits: true, .. } => OutcomeKind::Changes,
+            Action::Select { .. } => OutcomeKind::Rows,
             _ => OutcomeKind::Reply,
         }
     }
@@ -133,25 +132,26 @@ impl Prepared {
     /// Whether the statement may have parameters. Such statements store no definition.
     pub(crate) fn takes_parameters(&self) -> bool {
         matches!(
-            self.command,
-            Command::Statement(Statement::Select { .. } | Statement::Insert { .. } | Statement::Explain(_))
-                | Command::InsertRows { .. }
-                | Command::ChangeTable(_)
-                | Command::AppendSelected(_)
-                | Command::Catalog(CatalogCommand::DescribeSelect(_))
+            self.action,
+            Action::Select { .. }
+                | Action::Explain(_)
+                | Action::Insert { .. }
+                | Action::ChangeTable(_)
+                | Action::AppendSelected(_)
+                | Action::DescribeSelect(_)
         )
     }
 
     /// Whether the statement is a change that the owner of a table applies before it returns.
     pub(crate) fn waits_for_outcome(&self) -> bool {
-        matches!(self.command, Command::ChangeTable(_))
+        matches!(self.action, Action::ChangeTable(_))
     }
 
     /// Whether the statement creates a query that writes to a stream.
     pub(crate) fn creates_stream_query(&self) -> bool {
         matches!(
-            self.command,
-            Command::Statement(Statement::CreateStreamAs { .. } | Statement::InsertSelect { .. })
+            &self.action,
+            Action::CreateQuery(creation) if creation.into != QueryTarget::View
         )
     }
 
@@ -167,32 +167,30 @@ impl Prepared {
                 "this kind of statement takes no parameters",
             ));
         }
-        if self.parsed.settings.checks_definitions
-            && !self.takes_parameters()
-            && !reads_catalog(&self.command)
+        if self.parsed.settings.checks_definitions && !self.takes_parameters() && !reads_catalog(&self.action)
         {
             return self.run_checked(call).await.map(Outcome::Reply);
         }
         let has_reply = self.kind() == OutcomeKind::Reply;
-        let Prepared { node, command, parsed, .. } = self;
+        let Prepared { node, action, parsed, .. } = self;
         let _running = has_reply.then(|| node.statements.track());
-        let change = audit::change(&node, &command, &parsed);
+        let change = audit::change(&node, &action, &parsed);
         let has_entry = change.is_some();
         let mut entry = Entry::begin(&node, change);
         let read = ReadOrigin::new(call, options.read_deadline);
-        let outcome = match command {
-            Command::Statement(Statement::Select { query, emits: true, options }) => {
+        let outcome = match action {
+            Action::Select { query, emits: true, options } => {
                 Box::pin(Changes::open(&node, &query, &parsed.context, &options))
                     .await
                     .map(Box::new)
                     .map(Outcome::Changes)
             }
-            Command::Statement(Statement::Select { query, .. }) => {
+            Action::Select { query, .. } => {
                 let opened =
                     Selection { query, parsed }.open_with_current_columns(&node, &read, options.streams);
                 opened.await.map(Box::new).map(Outcome::Rows)
             }
-            Command::Catalog(CatalogCommand::DropCascade { kind, name, if_exists, with_subscriptions }) => {
+            Action::DropCascade { kind, name, if_exists, with_subscriptions } => {
                 let names_table = parsed.outline.names_table;
                 let target = cascade::Target { kind, name: &name, names_table, with_subscriptions };
                 Box::pin(cascade::drop_cascade(&node, target, if_exists, run_step))
@@ -200,7 +198,7 @@ impl Prepared {
                     .inspect_err(|error| call.note_refused_step(&node, error))
                     .map(Outcome::Reply)
             }
-            Command::Catalog(CatalogCommand::CreateTables(mut tables, options)) => {
+            Action::CreateTables(mut tables, options) => {
                 if let SourceTables::One { if_not_exists, .. } = &mut tables {
                     *if_not_exists |= parsed.accepts_existing();
                 }
@@ -209,14 +207,14 @@ impl Prepared {
                     .inspect_err(|error| call.note_refused_step(&node, error))
                     .map(Outcome::Reply)
             }
-            Command::ChangeTable(statement) => {
+            Action::ChangeTable(statement) => {
                 Box::pin(table_change::run(&node, call, statement, &parsed, &mut entry))
                     .await
                     .map(Outcome::Reply)
             }
-            command => {
-                let is_read = reads_catalog(&command);
-                let reply = Box::pin(refresh::run_with_readers(&node, call, command, &parsed, run_step));
+            action => {
+                let is_read = reads_catalog(&action);
+                let reply = Box::pin(refresh::run_with_readers(&node, call, action, &parsed, run_step));
                 // The general error for an expired deadline says that a change may have been applied.
                 let reply = if is_read { read.await_store(reply).await } else { reply.await };
                 if let (Err(error), false) = (&reply, has_entry) {
@@ -235,8 +233,8 @@ impl Prepared {
             let node = self.node.clone();
             let warning = self.warning.take();
             let readers =
-                definitions::check(&node, &mut self.command, &mut self.parsed).await.inspect_err(|_| {
-                    let entry = Entry::begin(&node, audit::change(&node, &self.command, &self.parsed));
+                definitions::check(&node, &mut self.action, &mut self.parsed).await.inspect_err(|_| {
+                    let entry = Entry::begin(&node, audit::change(&node, &self.action, &self.parsed));
                     entry.finish::<()>(call, &Err(ServerError::plain(Code::FailedPrecondition, "refused")));
                 })?;
             self.parsed.settings.checks_definitions = false;
@@ -255,13 +253,8 @@ impl Prepared {
     }
 }
 
-fn reads_catalog(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::Statement(Statement::Show(_))
-            | Command::Describe(..)
-            | Command::Catalog(CatalogCommand::ShowCreate(..))
-    )
+fn reads_catalog(action: &Action) -> bool {
+    matches!(action, Action::Show(_) | Action::Describe(..) | Action::ShowCreate(..))
 }
 
 /// Starts the background work that runs statements of its own, so that tables and views follow their sources.

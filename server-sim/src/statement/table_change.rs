@@ -10,9 +10,8 @@ use crate::cluster::ownership::Kind;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::{Parsed, without_stalling};
+use crate::query::{Action, Parsed, without_stalling};
 use crate::routing::call::Call;
-use hstream_query::engine::Command;
 use hstream_query::internal::{Applied, StatementRequest, TableStatement, Verb};
 use hstreamdb_proto::extension::{EXECUTE, ExecuteRequest};
 use std::time::Duration;
@@ -101,7 +100,7 @@ async fn attempt(
 async fn parse_again(node: &Access, parsed: &Parsed) -> Result<TableStatement> {
     queries(node)?.refresh_names().await;
     match queries(node)?.parse(node.caller(), parsed.request()).await? {
-        (Command::ChangeTable(statement), _) => Ok(statement),
+        (Action::ChangeTable(statement), _) => Ok(statement),
         _ => Err(table_changed()),
     }
 }

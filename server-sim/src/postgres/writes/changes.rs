@@ -5,11 +5,10 @@ use crate::node_state::access::Access;
 use crate::postgres::errors::{pg_error, write_error};
 use crate::postgres::failover::Failover;
 use crate::postgres::reply::page;
-use crate::query::Settings;
+use crate::query::{Action, Settings};
 use crate::routing::call::Call;
 use crate::statement::{Described, Options, Prepared, Reply};
 use hstream_pgwire::{Error, Outcome, Page, Parameters, Result, code};
-use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{Holder, ParameterSet, Repetition, StateMemory, TypedParameters, Verb};
 use hstreamdb_proto::sql_value::pg_type::PgType;
 
@@ -22,16 +21,14 @@ const MAX_GATHERED_SQL_BYTES: usize = 32 << 10;
 const MEMORY_PER_BYTE: usize = 16;
 
 /// Whether [`run_many`] runs this statement.
-pub(in crate::postgres) fn changes_rows(command: &Command) -> bool {
-    appended_rows(command).is_some()
-        || matches!(command, Command::ChangeTable(_) | Command::AppendSelected(_))
+pub(in crate::postgres) fn changes_rows(action: &Action) -> bool {
+    appended_rows(action).is_some() || matches!(action, Action::ChangeTable(_) | Action::AppendSelected(_))
 }
 
 /// The number of rows of an `INSERT … VALUES` into a stream.
-fn appended_rows(command: &Command) -> Option<usize> {
-    match command {
-        Command::Statement(Statement::Insert { .. }) => Some(1),
-        Command::InsertRows { records, .. } => Some(records.len()),
+fn appended_rows(action: &Action) -> Option<usize> {
+    match action {
+        Action::Insert { records, .. } => Some(records.len()),
         _ => None,
     }
 }
@@ -108,7 +105,7 @@ fn outcomes(statement: &Described, reply: Reply) -> Vec<Result<Outcome>> {
         counts.push(0);
     }
     let is_truncate =
-        matches!(&statement.command, Command::ChangeTable(change) if change.verb == Verb::Truncate);
+        matches!(&statement.action, Action::ChangeTable(change) if change.verb == Verb::Truncate);
     for count in counts {
         let rows = rows.by_ref().take(count as usize).collect();
         let warnings = std::mem::take(&mut all.warnings);
@@ -154,7 +151,7 @@ pub(super) async fn apply(
                 .map_err(Failure::Bind)?
                 .ok_or(Failure::ResultChanged)?,
         };
-        let appended = match (appended_rows(prepared.command()), appended_rows(&statement.command)) {
+        let appended = match (appended_rows(prepared.action()), appended_rows(&statement.action)) {
             // A stream has replaced the table, so the rows of one set are unknown.
             (Some(_), None) => {
                 Described::check_target(node, &statement.sql).await.map_err(Failure::Bind)?;

@@ -1,10 +1,11 @@
 //! The stored meaning of the names after `FROM` and `JOIN`: streams, tables, and views of which the query keeps its own
 //! copy.
 
+use super::action::{Action, QueryCreation};
 use super::followed::{LogInput, follows_tables, initial_source, logs};
 use super::versions::fields::{SecondPlan, check_engine};
 use crate::store::{Lsn, ShardId};
-use hstream_query::engine::{Command, Context, Options, Query, Source, SqlError, Statement};
+use hstream_query::engine::{Context, Options, Query, Source, SqlError};
 use hstream_query::internal::{Cause, FeatureNames, Schema};
 use hstream_query::{Engine, Positions};
 use hstreamdb_proto::parse::sql::code;
@@ -248,15 +249,13 @@ pub(crate) fn parse_stored(
     context: &Context,
 ) -> Result<(Query, Options), SqlError> {
     check_engine(engine, context)?;
-    if let Command::Statement(statement) | Command::IfNotExists(statement) = engine.parse(sql, context)?
-        && let Statement::CreateStreamAs { query, options, .. }
-        | Statement::InsertSelect { query, options, .. }
-        | Statement::CreateView { query, options, .. }
-        | Statement::Select { query, options, emits: true } = statement
-    {
-        return Ok((query, options));
+    match Action::of(engine.parse(sql, context)?) {
+        Ok(
+            Action::CreateQuery(QueryCreation { query, options, .. })
+            | Action::Select { query, options, emits: true },
+        ) => Ok((query, options)),
+        _ => Err(Cause::State.error("the stored statement is not a query")),
     }
-    Err(Cause::State.error("the stored statement is not a query"))
 }
 
 /// Whether two queries have the same text, apart from the final semicolon.

@@ -1,11 +1,12 @@
 //! Statements that create a query.
 
+use super::action::QueryCreation;
 use super::definition::Definition;
 use super::inputs::is_same_select;
 use crate::error::{Class, Code, ServerError};
 use crate::stream::StreamId;
 use hstream_query::Engine;
-use hstream_query::engine::{Command, Context, Options, Query, SqlError, Statement};
+use hstream_query::engine::{Context, Options, Query, SqlError};
 use hstream_query::internal::{Cause, ServerOptions};
 use hstreamdb_proto::sql_error::{Diagnosis, Fault, SqlState};
 use std::time::Duration;
@@ -124,28 +125,16 @@ impl Definition {
 }
 
 impl NewStatement {
-    /// Returns `None` for a statement that creates no query. The caller handles `IF NOT EXISTS`.
-    pub fn of(command: Command, sql: &str, context: &Context, namespace: &str) -> Option<NewStatement> {
-        let (Command::Statement(statement) | Command::IfNotExists(statement)) = command else { return None };
-        let (mut query, mut result, into, mut options, or_replace) = match statement {
-            Statement::CreateStreamAs { name, query, options, or_replace } => {
-                (query, name, QueryTarget::NewStream, options, or_replace)
-            }
-            Statement::InsertSelect { stream, query, options } => {
-                (query, stream, QueryTarget::Stream, options, false)
-            }
-            Statement::CreateView { name, query, options, or_replace } => {
-                (query, name, QueryTarget::View, options, or_replace)
-            }
-            _ => return None,
-        };
+    /// The caller handles `IF NOT EXISTS`.
+    pub fn of(creation: QueryCreation, sql: &str, context: &Context, namespace: &str) -> NewStatement {
+        let QueryCreation { into, name: mut result, mut query, mut options, or_replace, .. } = creation;
         for name in query.sources.iter_mut().chain([&mut result]).chain(&mut options.dead_letters) {
             name.insert_str(0, namespace);
         }
         let sql = sql.to_owned();
         let context = context.clone();
         let namespace = namespace.to_owned();
-        Some(NewStatement {
+        NewStatement {
             sql,
             context,
             query,
@@ -156,7 +145,7 @@ impl NewStatement {
             is_refresh: false,
             namespace,
             or_replace,
-        })
+        }
     }
 
     /// The statement of a push query. Its result stream gets a hidden name later.

@@ -3,10 +3,11 @@
 
 use crate::auth::{Principal, Right};
 use crate::error::{Code, Result, ServerError};
+use crate::query::definitions::action::QueryCreation;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Context, Statement};
+use hstream_query::engine::Context;
 use hstream_query::internal::quoted_name;
 use std::collections::BTreeSet;
 
@@ -122,10 +123,9 @@ impl Queries {
     pub fn other_table(
         &self,
         caller: &Principal,
-        statement: &Statement,
+        QueryCreation { name, query, .. }: &QueryCreation,
         context: &Context,
     ) -> Option<String> {
-        let Statement::CreateView { name, query, .. } = statement else { return None };
         let wanted = self.context.engine().ok()?.internals().table(query, context)?.schema;
         let existing = self.context.catalog.read().view(name).cloned()?;
         existing.check_see(caller).ok()?;

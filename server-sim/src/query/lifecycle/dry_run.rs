@@ -2,12 +2,12 @@
 
 use crate::auth::Principal;
 use crate::error::Result;
+use crate::query::definitions::action::Action;
 use crate::query::definitions::catalog::Planned;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::NewStatement;
 use crate::query::planning::parsed::Parsed;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::Command;
 use hstream_query::internal::StatePolicy;
 use std::sync::Arc;
 
@@ -26,19 +26,19 @@ impl<'a> DryRun<'a> {
         queries: &'a Queries,
         caller: &'a Principal,
         view: &Definition,
-        (command, parsed): (&Command, &Parsed),
+        (action, parsed): (&Action, &Parsed),
     ) -> Result<DryRun<'a>> {
         let mut run = DryRun { queries, caller, planned: Planned::new(), misfit_tables: Vec::new() };
-        match command {
-            Command::AlterTable { statement, .. } => {
+        match action {
+            Action::AlterTable(change) => {
                 let mut after = view.clone();
-                after.sql.clone_from(statement);
+                after.sql.clone_from(&change.statement);
                 queries.plan_altered(caller, &mut after)?;
                 run.enter(after);
             }
-            Command::Refresh(..) if view.is_table || !view.rules().knows_columns => {}
-            Command::Refresh(..) => run.refresh(view, parsed.options.state).await?,
-            _ => run.replace(view, &parsed.new_statement(command.clone())?).await?,
+            Action::Refresh(..) if view.is_table || !view.rules().knows_columns => {}
+            Action::Refresh(..) => run.refresh(view, parsed.options.state).await?,
+            _ => run.replace(view, &parsed.new_statement(action.clone())?).await?,
         }
         Ok(run)
     }

@@ -3,6 +3,7 @@
 use super::dependents::Dependency;
 use crate::auth::Principal;
 use crate::error::{Code, Result, ServerError};
+use crate::query::definitions::action::Action;
 use crate::query::definitions::catalog::Planned;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::ViewCopy;
@@ -80,14 +81,16 @@ impl Queries {
         let context = query.context();
         let command =
             self.context.engine()?.parse(&query.sql, &context).map_err(|error| self.sql_error(&error))?;
-        let written = NewStatement::of(command, &query.sql, &context, "");
-        let namespace = written.and_then(|written| query.result.name.strip_suffix(&written.result));
+        let namespace = match Action::of(command)? {
+            Action::CreateQuery(written) => query.result.name.strip_suffix(&written.name),
+            _ => None,
+        };
         let text =
             SqlText::new(&query.sql, Settings { strict: Some(query.is_strict()), ..Settings::new(None) });
         let text =
             SqlText { parameters: &context.parameters, namespace: namespace.unwrap_or_default(), ..text };
-        let (command, parsed) = self.parse_planned(caller, text, planned)?;
-        let mut statement = parsed.new_statement(command)?;
+        let (action, parsed) = self.parse_planned(caller, text, planned)?;
+        let mut statement = parsed.new_statement(action)?;
         statement.sql.clone_from(&query.sql);
         (statement.server_options.state, statement.is_refresh) = (state, true);
         // The query has already started there. A view starts again only if it would otherwise lose its state.

@@ -7,6 +7,7 @@
 use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Code, Result, ServerError};
+use crate::query::definitions::action::{Action, TableChange};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::{NewStatement, made_as, name_taken, refused};
 use crate::query::planning::parsed::SqlText;
@@ -16,7 +17,6 @@ use crate::query::running::handle::QueryHandle;
 use crate::query::running::manager::{Queries, STOP_GRACE};
 use crate::stream::{NewStream, Stream, check_name, check_shard_count};
 use crate::task::{DesiredState, TaskHandle as _};
-use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{SchemaKind, TableInfo, quoted_name};
 use std::sync::Arc;
 
@@ -292,7 +292,7 @@ impl Queries {
     /// Waits until a view or a table reflects all earlier appends. Returns `false` if it is stopped.
     pub(super) async fn await_view(&self, caller: &Principal, name: &str) -> Result<bool> {
         let text = format!("SELECT * FROM {} LIMIT 0;", quoted_name(name));
-        let (Command::Statement(Statement::Select { query, .. }), parsed) =
+        let (Action::Select { query, .. }, parsed) =
             self.parse_cached(caller, SqlText::new(&text, Settings::new(None)))?
         else {
             return Err(ServerError::new(Class::ViewNotFound, name));
@@ -312,17 +312,4 @@ impl Queries {
         );
         Err(ServerError::plain(Code::FailedPrecondition, text))
     }
-}
-
-/// An `ALTER TABLE` statement.
-#[derive(Debug)]
-pub struct TableChange {
-    pub name: String,
-    /// The new `CREATE TABLE` statement, and the stored one from which it was derived.
-    pub statement: String,
-    pub previous: String,
-    /// The columns that it removes.
-    pub dropped: Vec<String>,
-    /// The columns that it widens, and for each whether its stored values are converted.
-    pub widened: Vec<(String, bool)>,
 }

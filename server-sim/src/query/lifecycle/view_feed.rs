@@ -82,8 +82,8 @@ impl Queries {
             "CREATE STREAM `{feed}` AS SELECT *{constant} FROM `{view}` WITH (CHANGE_COLUMN = {CHANGE_COLUMN}{change_key});"
         );
         // The statement needs the latest dialect, whatever the node's default is.
-        let (command, parsed) = self.parse(caller, SqlText::new(&sql, Settings::new(None))).await?;
-        Ok(NewQuery { id: feed.to_owned(), statement: parsed.new_statement(command) })
+        let (action, parsed) = self.parse(caller, SqlText::new(&sql, Settings::new(None))).await?;
+        Ok(NewQuery { id: feed.to_owned(), statement: parsed.new_statement(action) })
     }
 
     /// Explains why a feed does not follow the view. Returns `None` if it does, or if the store fails.

@@ -1,16 +1,17 @@
-//! Writes the defaults of `START` and `DURATION` into the text of a definition, so that it means the same on any node.
+//! Chooses the defaults of `START` and `DURATION` for a definition. Its stored text has them, so that it means the same
+//! on any node.
 
-use super::dialects::with_dialect_of;
 use super::existing::{is_same_text, split_head};
-use super::parsed::{Parsed, SqlText, rendered};
+use super::parsed::{Parsed, SqlText};
+use super::rendering::{Defaults, rendered, with_dialect_of};
 use crate::auth::Principal;
 use crate::error::Result;
+use crate::query::definitions::action::Action;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::{NewStatement, QueryTarget};
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Command, Query};
+use hstream_query::engine::Query;
 use hstream_query::internal::ServerOptions;
-use hstreamdb_proto::parse::sql::with_option;
 use std::sync::Arc;
 
 impl Queries {
@@ -18,66 +19,81 @@ impl Queries {
     pub(super) fn with_stored_defaults(
         &self,
         caller: &Principal,
-        command: Command,
+        action: Action,
         parsed: Parsed,
-    ) -> (Command, Parsed) {
-        let text = self.text_with_defaults(&command, &parsed).filter(|text| **text != *parsed.text);
-        text.and_then(|text| self.parse_instead(caller, &parsed, &text).ok()).unwrap_or((command, parsed))
+    ) -> (Action, Parsed) {
+        let Some(text) = self.text_to_store(&action, &parsed) else { return (action, parsed) };
+        self.parse_instead(caller, &parsed, &text).unwrap_or((action, parsed))
     }
 
-    /// Parses another text with the settings of a statement.
-    pub(crate) fn parse_instead(
+    /// Gives a new query defaults.
+    ///
+    /// # Errors
+    /// The statement cannot have these options.
+    pub(crate) fn with_defaults(
         &self,
         caller: &Principal,
         parsed: &Parsed,
-        text: &str,
-    ) -> Result<(Command, Parsed)> {
+        defaults: Defaults,
+    ) -> Result<(Action, Parsed)> {
+        self.parse_instead(caller, parsed, &parsed.rendered_with(defaults))
+    }
+
+    /// A [`Query`] is text that includes its options, so it must come from the text that will be stored.
+    fn parse_instead(&self, caller: &Principal, parsed: &Parsed, text: &str) -> Result<(Action, Parsed)> {
         self.parse_cached(caller, SqlText { text, ..parsed.request() })
     }
 
-    /// Returns the text with `START = EARLIEST`, unless it has a start or names no stream.
-    pub(crate) fn text_from_earliest(&self, query: &Query, parsed: &Parsed) -> Option<String> {
-        let names_stream = query.sources.iter().any(|name| self.view_as_source(name).is_none());
-        (names_stream && !parsed.outline.has_start)
-            .then(|| with_option(&parsed.rendered(), "START", "EARLIEST"))
+    /// Whether a statement names a stream, and does not say where to start.
+    pub(crate) fn lacks_start(&self, query: &Query, parsed: &Parsed) -> bool {
+        !parsed.outline.has_start && query.sources.iter().any(|name| self.view_as_source(name).is_none())
     }
 
-    fn text_with_defaults(&self, command: &Command, parsed: &Parsed) -> Option<String> {
+    /// Returns `None` if that is the given text.
+    fn text_to_store(&self, action: &Action, parsed: &Parsed) -> Option<String> {
         let Parsed { settings, outline, .. } = parsed;
+        let Action::CreateQuery(creation) = action else { return None };
         if !(settings.from_earliest || settings.keeps_records) || !outline.stores_query || settings.is_push {
             return None;
         }
-        let new = parsed.new_statement(command.clone()).ok()?;
+        let new = parsed.statement_of(creation.clone());
         if self.context.engine().ok()?.internals().table(&new.query, &new.context).is_some() {
             return None;
         }
-        if let Some(stored) = self.existing(&new) {
-            let keeps_start = settings.from_earliest && outline.replaces && !outline.has_start;
-            return keeps_start.then(|| self.text_with_start_of(&stored, &new, parsed))?;
+        let keeps_start = settings.from_earliest && outline.replaces && !outline.has_start;
+        let text = match self.existing(&new) {
+            None => parsed.rendered_with(self.defaults_of_new(&new, parsed)),
+            Some(_) if !keeps_start => return None,
+            Some(stored) if is_same_text(&stored.sql, &new.sql) => repeated_text(&stored, &new, parsed),
+            Some(stored) => parsed.rendered_with(self.defaults_of_replacement(&stored, &new, parsed)),
+        };
+        (*text != *parsed.text).then_some(text)
+    }
+
+    fn defaults_of_new(&self, new: &NewStatement, parsed: &Parsed) -> Defaults {
+        let settings = parsed.settings;
+        Defaults {
+            from_earliest: settings.from_earliest
+                && self.lacks_start(&new.query, parsed)
+                && self.earlier_writer(new).is_none(),
+            keeps_records: settings.keeps_records
+                && new.into == QueryTarget::NewStream
+                && new.options.duration.is_none(),
+            // An `INSERT … SELECT` has no name of its own, so the owner must notice a concurrent repetition.
+            if_not_exists: new.into == QueryTarget::Stream
+                && parsed.accepts_existing()
+                && !settings.creates_query,
         }
-        let from_earliest = settings.from_earliest && self.earlier_writer(&new).is_none();
-        let text = self.text_from_earliest(&new.query, parsed).filter(|_| from_earliest);
-        if settings.keeps_records && new.into == QueryTarget::NewStream && new.options.duration.is_none() {
-            return Some(with_option(text.as_deref().unwrap_or(&parsed.text), "DURATION", "UNLIMITED"));
-        }
-        // An `INSERT … SELECT` has no name of its own, so the owner must notice a concurrent repetition.
-        if new.into == QueryTarget::Stream && parsed.accepts_existing() && !settings.creates_query {
-            return Some(with_option(text.as_deref().unwrap_or(&parsed.text), "IF_NOT_EXISTS", "TRUE"));
-        }
-        text
     }
 
     /// Gives a replacement the start of its query.
-    fn text_with_start_of(&self, stored: &Definition, new: &NewStatement, parsed: &Parsed) -> Option<String> {
-        if is_same_text(&stored.sql, &new.sql) {
-            // The owner compares texts, and would rebuild a view for another spelling of the option.
-            let text = [split_head(&new.sql).0, split_head(&stored.sql).1].concat();
-            let text = rendered(&text, ServerOptions::default(), parsed.options);
-            return Some(with_dialect_of(&parsed.outline, text));
-        }
+    fn defaults_of_replacement(&self, stored: &Definition, new: &NewStatement, parsed: &Parsed) -> Defaults {
         // A query that writes to a stream never reads a source again, and can be refused for the option.
-        let from_earliest = !share_stream(stored, new) || (stored.is_view && self.is_from_earliest(stored));
-        self.text_from_earliest(&new.query, parsed).filter(|_| from_earliest)
+        let may_read_again = !share_stream(stored, new) || (stored.is_view && self.is_from_earliest(stored));
+        Defaults {
+            from_earliest: may_read_again && self.lacks_start(&new.query, parsed),
+            ..Defaults::default()
+        }
     }
 
     /// Returns a query that has written results of the same records to the target of an `INSERT … SELECT`.
@@ -90,6 +106,14 @@ impl Queries {
             .filter(|one| !one.is_view && !one.is_deleted() && one.result.stream == target);
         writers.filter(|one| share_stream(one, new)).min_by_key(|one| one.terminated).cloned()
     }
+}
+
+/// Returns the stored spelling of an unchanged statement. The owner compares texts, and would rebuild a view for
+/// another spelling of its start.
+fn repeated_text(stored: &Definition, new: &NewStatement, parsed: &Parsed) -> String {
+    let text = [split_head(&new.sql).0, split_head(&stored.sql).1].concat();
+    let text = rendered(&text, ServerOptions::default(), parsed.options);
+    with_dialect_of(&parsed.outline, &text)
 }
 
 fn share_stream(stored: &Definition, new: &NewStatement) -> bool {

@@ -4,20 +4,20 @@ use super::parsed::Parsed;
 use super::stalling::without_stalling;
 use crate::auth::{Principal, Right};
 use crate::error::{Class, Result, ServerError};
+use crate::query::definitions::action::Action;
 use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Command, Statement};
 use hstream_query::internal::{Description, ViewQueries};
 use std::sync::Arc;
 
 impl Queries {
     /// Returns the view or the table behind each source of a `SELECT`, or the table of a change, according to this
     /// node's catalog.
-    pub(crate) fn views_of(&self, command: &Command) -> Vec<Option<Arc<Definition>>> {
-        if let Command::ChangeTable(change) = command {
+    pub(crate) fn views_of(&self, action: &Action) -> Vec<Option<Arc<Definition>>> {
+        if let Action::ChangeTable(change) = action {
             return vec![self.table_of_stream(&change.table)];
         }
-        let Command::Statement(Statement::Select { query, emits, .. }) = command else { return Vec::new() };
+        let Action::Select { query, emits, .. } = action else { return Vec::new() };
         let view = |name: &String| match emits {
             true => self.view_as_source(name),
             false => self.context.catalog.read().view(name).cloned(),
@@ -32,13 +32,13 @@ impl Queries {
     pub(crate) async fn describe_statement(
         &self,
         caller: &Principal,
-        command: &Command,
+        action: &Action,
         Parsed { plain_text: text, context, .. }: &Parsed,
         views: &[Option<Arc<Definition>>],
     ) -> Result<Description> {
         let mut untyped = ViewQueries::new();
-        match command {
-            Command::Statement(Statement::Select { query, .. }) => {
+        match action {
+            Action::Select { query, .. } => {
                 for (name, view) in query.sources.iter().zip(views) {
                     let Some(view) = view else {
                         self.check_stream_exists(caller, Right::Read, name).await?;
@@ -52,7 +52,7 @@ impl Queries {
                     }
                 }
             }
-            Command::Statement(Statement::Insert { stream, .. }) | Command::InsertRows { stream, .. } => {
+            Action::Insert { stream, .. } => {
                 // The run checks the right to write, and audits its refusal.
                 if caller.check(Right::Write, stream).is_ok() {
                     self.check_stream_exists(caller, Right::Write, stream).await?;

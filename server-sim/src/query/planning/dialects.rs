@@ -8,28 +8,25 @@
 //! | computes no rows, and needs a later dialect than the default | the latest |
 //! | any other | the default of the node that the client called |
 
-use super::parsed::{Parsed, SqlText, rendered};
+use super::parsed::{Parsed, SqlText};
+use super::rendering::rendered;
 use super::schemas::KnownNames;
 use super::settings::Settings;
 use super::stalling::without_stalling;
 use crate::error::{Class, Result, ServerError};
+use crate::query::definitions::action::Action;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::{NewStatement, invalid_sql};
 use crate::query::definitions::versions::fields::DefaultDialect;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Command, Context, Dialect, Engine, Query, SqlError, Statement};
+use hstream_query::engine::{Context, Dialect, Engine, Query, SqlError};
 use hstream_query::internal::{Cause, Outline, ServerOptions};
-use hstreamdb_proto::parse::sql::{RowChange, with_option};
+use hstreamdb_proto::parse::sql::RowChange;
 use std::sync::Arc;
 
 /// Whether the dialect that a statement or its node has chosen has a strict mode.
 pub(super) fn has_strict_mode(outline: &Outline, settings: Settings) -> bool {
     outline.dialect.or(settings.default_dialect) != Some(Dialect::FIRST)
-}
-
-/// Gives another text the option `DIALECT` of a statement.
-pub(super) fn with_dialect_of(outline: &Outline, text: String) -> String {
-    outline.dialect.map(|dialect| with_option(&text, "DIALECT", &dialect.0.to_string())).unwrap_or(text)
 }
 
 impl Queries {
@@ -143,11 +140,12 @@ impl Queries {
             options,
             context,
             refreshes_readers: false,
+            keeps_position: false,
         })
     }
 
     /// Parses a statement in the dialect that it has got, or in the one that the table above prefers.
-    pub(super) fn parse_in_dialect(&self, parsed: Parsed, known: &KnownNames) -> Result<(Command, Parsed)> {
+    pub(super) fn parse_in_dialect(&self, parsed: Parsed, known: &KnownNames) -> Result<(Action, Parsed)> {
         let engine = self.context.engine()?;
         let text = &*parsed.plain_text;
         let chosen = parsed.context.dialect;
@@ -155,20 +153,20 @@ impl Queries {
             return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
         }
         let context = |dialect| new_context(&**engine, dialect, parsed.request(), known);
+        let parse_in = |context: &Context| Action::of(engine.parse(text, context).ok()?).ok();
         let is_free = parsed.outline.dialect.is_none() && !parsed.context.is_strict;
         if is_free && parsed.outline.replaces {
             for dialect in (Dialect::FIRST.0..=engine.dialect().0).map(Dialect).filter(|one| *one != chosen) {
                 let context = context(dialect);
-                if let Ok(command) = engine.parse(text, &context)
-                    && let Some(new) = NewStatement::of(command.clone(), text, &context, &parsed.namespace)
-                    && self.replaced(&new).is_some_and(|stored| new.repeats(&**engine, &stored))
-                {
-                    return Ok((command, Parsed { context, ..parsed }));
+                let Some(Action::CreateQuery(creation)) = parse_in(&context) else { continue };
+                let new = NewStatement::of(creation.clone(), text, &context, &parsed.namespace);
+                if self.replaced(&new).is_some_and(|stored| new.repeats(&**engine, &stored)) {
+                    return Ok((Action::CreateQuery(creation), Parsed { context, ..parsed }));
                 }
             }
         }
         let error = match without_stalling(text, &parsed.context, || engine.parse(text, &parsed.context)) {
-            Ok(command) => return Ok((command, parsed)),
+            Ok(command) => return Ok((Action::of(command)?, parsed)),
             Err(error) => error,
         };
         // Tools send statements such as `SHOW FUNCTIONS` without regard to the default, and these have only one
@@ -176,10 +174,10 @@ impl Queries {
         let latest = context(self.dialect());
         if is_free
             && latest.dialect > chosen
-            && let Ok(command) = engine.parse(text, &latest)
-            && !computes_rows(&command)
+            && let Some(action) = parse_in(&latest)
+            && !action.computes_rows()
         {
-            return Ok((command, Parsed { context: latest, ..parsed }));
+            return Ok((action, Parsed { context: latest, ..parsed }));
         }
         Err(self.sql_error(&error))
     }
@@ -221,27 +219,4 @@ fn new_context(engine: &dyn Engine, dialect: Dialect, sql: SqlText<'_>, known: &
         context.needs_first_plan = true;
     }
     context
-}
-
-/// Whether a statement has a query, or values to insert.
-pub(super) fn computes_rows(command: &Command) -> bool {
-    match command {
-        Command::Statement(statement) | Command::IfNotExists(statement) => matches!(
-            statement,
-            Statement::CreateStreamAs { .. }
-                | Statement::CreateView { .. }
-                | Statement::Insert { .. }
-                | Statement::InsertSelect { .. }
-                | Statement::Select { .. }
-                | Statement::Explain(_)
-        ),
-        Command::Describe(..)
-        | Command::ShowFunctions
-        | Command::Catalog(_)
-        | Command::SetHold { .. }
-        | Command::Refresh(..)
-        | Command::AlterStream { .. }
-        | Command::CreateLimitedStream { .. } => false,
-        _ => true,
-    }
 }

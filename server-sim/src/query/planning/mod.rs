@@ -8,6 +8,7 @@ pub(super) mod following;
 pub(super) mod parsed;
 mod parsing;
 pub(super) mod plans;
+pub(super) mod rendering;
 pub(super) mod resolving;
 pub(super) mod schemas;
 pub(super) mod settings;

@@ -1,4 +1,4 @@
-//! A statement before and after it is parsed, and its text for a definition or another node.
+//! A statement before and after it is parsed.
 
 use super::settings::Settings;
 use crate::cluster::NodeId;
@@ -6,8 +6,7 @@ use crate::cluster::ownership::Ownership;
 use crate::error::{Class, Result, ServerError};
 use hstream_query::engine::Context;
 use hstream_query::internal::feature::SESSION_ZONES;
-use hstream_query::internal::{Outline, ServerOptions, SessionRules, StatePolicy, TypedParameters};
-use hstreamdb_proto::parse::sql::with_option;
+use hstream_query::internal::{Outline, ServerOptions, SessionRules, TypedParameters};
 use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 
@@ -36,7 +35,7 @@ impl<'a> SqlText<'a> {
     }
 }
 
-/// Everything about a parsed statement but its command.
+/// Everything about a parsed statement but its action.
 #[derive(Debug, Clone)]
 pub(crate) struct Parsed {
     pub text: Arc<str>,
@@ -50,6 +49,8 @@ pub(crate) struct Parsed {
     pub context: Context,
     /// Whether the readers of an altered stream are refreshed afterwards.
     pub refreshes_readers: bool,
+    /// Whether a new sink has got the option `keep_position` as a default.
+    pub keeps_position: bool,
 }
 
 impl Parsed {
@@ -58,11 +59,6 @@ impl Parsed {
         let Parsed { text, namespace, settings, context, .. } = self;
         let typed_parameters = context.typed_parameters.as_ref();
         SqlText { text, parameters: &context.parameters, typed_parameters, namespace, settings: *settings }
-    }
-
-    /// The text with its defaults as options. It means the same without the settings.
-    pub(crate) fn rendered(&self) -> String {
-        rendered(&self.text, self.outline.options, self.options)
     }
 
     /// Whether the statement succeeds without an effect if its resource exists.
@@ -88,21 +84,4 @@ impl Parsed {
         }
         Ok(typed_parameters.as_ref().map_or_else(|| parameters.clone(), |typed| typed.encode(rules)))
     }
-}
-
-/// Ends a text with those of `all` options that are not `written`. Its tokens keep their positions.
-pub(super) fn rendered(text: &str, written: ServerOptions, all: ServerOptions) -> String {
-    let word = |is_set| if is_set { "TRUE" } else { "FALSE" };
-    let defaults = [
-        ("STRICT", all.strict.xor(written.strict).map(word)),
-        ("WAIT", all.wait.xor(written.wait).map(word)),
-        ("STATE", all.state.xor(written.state).map(StatePolicy::name)),
-        ("CASCADE", all.cascade.xor(written.cascade).map(word)),
-        ("HOLD_RECORDS", all.holds_records.xor(written.holds_records).map(word)),
-        ("DURATION", all.keeps_records.xor(written.keeps_records).map(|_| "UNLIMITED")),
-        ("SKIP_ERRORS", all.skip_errors.xor(written.skip_errors).map(word)),
-        ("ONLINE", all.online.xor(written.online).map(word)),
-    ];
-    let defaults = defaults.into_iter().filter_map(|(name, value)| Some((name, value?)));
-    defaults.fold(text.to_owned(), |text, (name, value)| with_option(&text, name, value))
 }

@@ -1,16 +1,16 @@
 //! Parses a statement with the current columns of the streams, tables and views that it names.
 
-use super::dialects::computes_rows;
 use super::parsed::{Parsed, SqlText};
 use super::schemas::KnownNames;
 use super::stalling::in_place;
 use crate::auth::Principal;
 use crate::error::Result;
+use crate::query::definitions::action::Action;
 use crate::query::definitions::catalog::Planned;
 use crate::query::definitions::rights::check_changed_name;
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Command, Context, Statement};
+use hstream_query::engine::Context;
 use hstream_query::internal::{Holder, Outline, StateMemory};
 use std::sync::Arc;
 
@@ -22,7 +22,7 @@ const BYTES_PER_TOKEN: usize = 1 << 10;
 impl Queries {
     /// # Errors
     /// The statement's error; `UNIMPLEMENTED` if the node has no engine.
-    pub(crate) async fn parse(&self, caller: &Principal, sql: SqlText<'_>) -> Result<(Command, Parsed)> {
+    pub(crate) async fn parse(&self, caller: &Principal, sql: SqlText<'_>) -> Result<(Action, Parsed)> {
         // The parser does not know a table that the caller may not see, so its error would mislead.
         let or_denied = |error| check_changed_name(caller, sql.text, sql.namespace).err().unwrap_or(error);
         let outline = self.outline(sql).map_err(or_denied)?;
@@ -37,8 +37,8 @@ impl Queries {
         let known = self.known_names(caller, &outline.words, sql.namespace);
         let mut parsed = self.parse_with(sql, &outline, &known);
         if !is_stored
-            && parsed.as_ref().map_or(true, |(command, parsed)| {
-                in_place(sql.text.len(), || self.needs_current_schemas(command, &parsed.context, sql))
+            && parsed.as_ref().map_or(true, |(action, parsed)| {
+                in_place(sql.text.len(), || self.needs_current_schemas(action, &parsed.context, sql))
             })
         {
             self.refresh_names().await;
@@ -47,12 +47,12 @@ impl Queries {
                 parsed = self.parse_with(sql, &outline, &current);
             }
         }
-        let (command, parsed) = parsed.map_err(or_denied)?;
-        Ok(self.with_stored_defaults(caller, command, parsed))
+        let (action, parsed) = parsed.map_err(or_denied)?;
+        Ok(self.with_stored_defaults(caller, action, parsed))
     }
 
     /// Like [`Queries::parse`], without a call to the store. It may miss a change that another node has just made.
-    pub(crate) fn parse_cached(&self, caller: &Principal, sql: SqlText<'_>) -> Result<(Command, Parsed)> {
+    pub(crate) fn parse_cached(&self, caller: &Principal, sql: SqlText<'_>) -> Result<(Action, Parsed)> {
         self.parse_planned(caller, sql, &Planned::new())
     }
 
@@ -62,7 +62,7 @@ impl Queries {
         caller: &Principal,
         sql: SqlText<'_>,
         planned: &Planned,
-    ) -> Result<(Command, Parsed)> {
+    ) -> Result<(Action, Parsed)> {
         let outline = self.outline(sql)?;
         let mut known = self.known_names(caller, &outline.words, sql.namespace);
         for (name, view) in planned {
@@ -90,7 +90,7 @@ impl Queries {
         sql: SqlText<'_>,
         outline: &Arc<Outline>,
         known: &KnownNames,
-    ) -> Result<(Command, Parsed)> {
+    ) -> Result<(Action, Parsed)> {
         self.parse_in_default_mode(sql.settings, outline, known, |settings| {
             let parsed = self.choose(SqlText { settings, ..sql }, outline, known)?;
             if settings.is_push { self.parse_push(parsed) } else { self.parse_in_dialect(parsed, known) }
@@ -99,12 +99,12 @@ impl Queries {
 
     /// Whether a change of columns on another node can alter the meaning of a statement. A view read is exempt: the
     /// view's owner parses it, and has made every change to the view itself.
-    fn needs_current_schemas(&self, command: &Command, context: &Context, sql: SqlText<'_>) -> bool {
+    fn needs_current_schemas(&self, action: &Action, context: &Context, sql: SqlText<'_>) -> bool {
         let is_view =
             |name: &str| self.context.catalog.read().view(&format!("{}{name}", sql.namespace)).is_some();
-        match command {
+        match action {
             _ if !context.rules().knows_columns => false,
-            Command::Statement(Statement::Select { query, emits: false, .. }) => match &query.sources[..] {
+            Action::Select { query, emits: false, .. } => match &query.sources[..] {
                 [] => false,
                 [name] if is_view(name) => {
                     !self.context.engine().is_ok_and(|engine| engine.is_view_read(query, context))
@@ -112,9 +112,17 @@ impl Queries {
                 _ => true,
             },
             // The table's run refuses a statement that was bound with another definition.
-            Command::ChangeTable(statement) => !statement.reads.is_empty(),
-            Command::Catalog(_) => true,
-            command => computes_rows(command),
+            Action::ChangeTable(statement) => !statement.reads.is_empty(),
+            Action::CreateStream(creation) => creation.schema.is_some(),
+            Action::CreateTables(..)
+            | Action::CreateIndex(_)
+            | Action::AlterColumns(..)
+            | Action::SetOwner { .. }
+            | Action::DropCascade { .. }
+            | Action::DropIndex(_)
+            | Action::DescribeSelect(_)
+            | Action::ShowCreate(..) => true,
+            action => action.computes_rows(),
         }
     }
 }

@@ -5,9 +5,11 @@ use super::parsed::Parsed;
 use super::schemas::KnownNames;
 use super::settings::Settings;
 use crate::error::Result;
+use crate::query::definitions::action::Action;
+use crate::query::definitions::statement::QueryTarget;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Command, Query, Statement};
-use hstream_query::internal::{CatalogCommand, Outline, StatementRead};
+use hstream_query::engine::Query;
+use hstream_query::internal::{Outline, StatementRead};
 
 /// The words with which `INSERT … SELECT` asks for a continuous query.
 const CONTINUOUS_WORDS: [&str; 3] = ["EMIT", "CHANGE_COLUMN", "DEAD_LETTER_STREAM"];
@@ -20,8 +22,8 @@ impl Queries {
         settings: Settings,
         outline: &Outline,
         known: &KnownNames,
-        parse: impl Fn(Settings) -> Result<(Command, Parsed)>,
-    ) -> Result<(Command, Parsed)> {
+        parse: impl Fn(Settings) -> Result<(Action, Parsed)>,
+    ) -> Result<(Action, Parsed)> {
         let is_open = settings.strict_over_tables
             && outline.accepts_strict
             && outline.options.strict.or(settings.strict).is_none()
@@ -35,7 +37,7 @@ impl Queries {
         if known.streams.is_empty() && !outline.stores_query {
             return strict();
         }
-        let is_due = |(command, parsed): &(Command, Parsed)| self.gets_strict_mode(command, parsed, known);
+        let is_due = |(action, parsed): &(Action, Parsed)| self.gets_strict_mode(action, parsed, known);
         match parse(settings) {
             Ok(plain) if is_due(&plain) => strict(),
             Ok(plain) => Ok(plain),
@@ -43,7 +45,7 @@ impl Queries {
         }
     }
 
-    fn gets_strict_mode(&self, command: &Command, parsed: &Parsed, known: &KnownNames) -> bool {
+    fn gets_strict_mode(&self, action: &Action, parsed: &Parsed, known: &KnownNames) -> bool {
         let Ok(engine) = self.context.engine() else { return false };
         let Parsed { settings, outline, context, .. } = parsed;
         let is_table = |name: &String| known.tables.contains_key(name);
@@ -51,40 +53,37 @@ impl Queries {
         let is_view = |query: &Query| query.is_view && engine.internals().table(query, context).is_none();
         let reads_tables = |read: &StatementRead| {
             let read = engine.parse(&read.sql, &context.clone().with_parameters(&read.parameters));
-            matches!(read, Ok(Command::Statement(Statement::Select { query, .. })) if over_tables(&query))
+            matches!(read.map(Action::of), Ok(Ok(Action::Select { query, .. })) if over_tables(&query))
         };
-        let statement = match command {
-            Command::Statement(statement) | Command::IfNotExists(statement) => statement,
-            Command::InsertRows { stream, .. } => return is_table(stream),
-            Command::ChangeTable(change) => {
+        let creation = match action {
+            Action::CreateQuery(creation) => creation,
+            Action::Select { query, .. } | Action::DescribeSelect(query) => return over_tables(query),
+            Action::Explain(query) => return over_tables(query) && (!outline.stores_query || is_view(query)),
+            Action::Insert { stream, .. } => return is_table(stream),
+            Action::ChangeTable(change) => {
                 return known.streams.is_empty() || change.reads.iter().all(reads_tables);
             }
-            Command::Catalog(CatalogCommand::DescribeSelect(query)) => return over_tables(query),
             _ => return false,
         };
-        let existing = || self.existing(&parsed.new_statement(command.clone()).ok()?);
-        match statement {
-            Statement::Select { query, .. } => over_tables(query),
-            Statement::CreateStreamAs { query, .. } if settings.is_push => over_tables(query),
-            Statement::Explain(query) => over_tables(query) && (!outline.stores_query || is_view(query)),
-            Statement::Insert { stream, .. } => is_table(stream),
+        let query = &creation.query;
+        let existing = || self.existing(&parsed.statement_of(creation.clone()));
+        match creation.into {
+            QueryTarget::NewStream if settings.is_push => over_tables(query),
             // Strict mode makes it a single copy.
-            Statement::InsertSelect { stream, query, .. } => {
+            QueryTarget::Stream => {
                 let is_continuous = settings.creates_query
                     || outline.has_start
                     || outline.options.holds_records.is_some()
                     || CONTINUOUS_WORDS.iter().any(|word| outline.words.has(word));
-                is_table(stream) && over_tables(query) && !is_continuous && existing().is_none()
+                is_table(&creation.name) && over_tables(query) && !is_continuous && existing().is_none()
             }
-            Statement::CreateView { query, .. } | Statement::CreateStreamAs { query, .. } => match existing()
-            {
+            QueryTarget::NewStream | QueryTarget::View => match existing() {
                 // A view that moves from tables to a stream would otherwise stop at one bad record.
                 Some(stored) => stored.is_strict() && (over_tables(query) || !stored.reads_only_tables()),
                 // A strict table would change the statements of other programs, and a stream query would stop at a
                 // failed row.
                 None => is_view(query) && over_tables(query),
             },
-            _ => false,
         }
     }
 }

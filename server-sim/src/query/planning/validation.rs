@@ -4,10 +4,11 @@ use super::parsed::{Parsed, SqlText};
 use super::settings::Settings;
 use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
+use crate::query::definitions::action::{Action, QueryCreation};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::NewStatement;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Command, SqlError, Statement};
+use hstream_query::engine::SqlError;
 use hstream_query::internal::Binding;
 
 /// Makes a continuous query of any `SELECT`, with or without `EMIT`. The name of the stream is not used.
@@ -24,44 +25,49 @@ impl Queries {
     }
 
     /// A push query is stored as it is if its rules allow that, because `CREATE STREAM` refuses `LIMIT`.
-    pub(super) fn parse_push(&self, parsed: Parsed) -> Result<(Command, Parsed)> {
+    pub(super) fn parse_push(&self, parsed: Parsed) -> Result<(Action, Parsed)> {
         let engine = self.context.engine()?;
         let is_plain = parsed.context.rules().stores_push_as_select;
         let plain_error = match engine.parse(&parsed.plain_text, &parsed.context) {
-            Ok(command @ Command::Statement(Statement::Select { emits: true, .. })) if is_plain => {
-                return Ok((command, parsed));
-            }
-            other => other.err().filter(|error| is_plain || error.class == SqlError::DIALECT),
+            Ok(command) => match Action::of(command) {
+                Ok(select @ Action::Select { emits: true, .. }) if is_plain => return Ok((select, parsed)),
+                _ => None,
+            },
+            Err(error) => (is_plain || error.class == SqlError::DIALECT).then_some(error),
         };
         let sql = format!("{PUSH_PREFIX}{}", parsed.plain_text);
         let command = engine.parse(&sql, &parsed.context).map_err(|error| {
             self.sql_error(&plain_error.unwrap_or_else(|| without_prefix(error, PUSH_PREFIX.len())))
         })?;
-        Ok((command, Parsed { plain_text: sql.into(), ..parsed }))
+        Ok((Action::of(command)?, Parsed { plain_text: sql.into(), ..parsed }))
     }
 
     /// Returns the sources of a `SELECT` that is valid as a push query.
     pub fn push_sources(&self, caller: &Principal, select: &str, parameters: &str) -> Option<Vec<String>> {
         let select =
             SqlText { parameters, ..SqlText::new(select, Settings { is_push: true, ..self.settings() }) };
-        let (command, parsed) = self.parse_cached(caller, select).ok()?;
-        Some(parsed.new_statement(command).ok()?.query.sources)
+        let (action, parsed) = self.parse_cached(caller, select).ok()?;
+        Some(parsed.new_statement(action).ok()?.query.sources)
     }
 }
 
 impl Parsed {
     /// # Errors
-    /// The command creates no query.
-    pub(crate) fn new_statement(&self, command: Command) -> Result<NewStatement> {
-        let Parsed { plain_text, context, namespace, .. } = self;
-        match command {
-            Command::Statement(Statement::Select { query, options, .. }) if self.settings.is_push => {
+    /// The statement creates no query.
+    pub(crate) fn new_statement(&self, action: Action) -> Result<NewStatement> {
+        let Parsed { plain_text, context, .. } = self;
+        match action {
+            Action::Select { query, options, .. } if self.settings.is_push => {
                 Ok(NewStatement::of_push(query, options, plain_text, context.clone()))
             }
-            command => Ok(NewStatement::of(command, plain_text, context, namespace)
-                .ok_or_else(no_query)?
-                .with_options(self.options)),
+            Action::CreateQuery(creation) => Ok(self.statement_of(creation)),
+            _ => Err(no_query()),
         }
+    }
+
+    pub(crate) fn statement_of(&self, creation: QueryCreation) -> NewStatement {
+        NewStatement::of(creation, &self.plain_text, &self.context, &self.namespace)
+            .with_options(self.options)
     }
 }
 

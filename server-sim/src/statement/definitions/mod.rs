@@ -9,10 +9,12 @@ use crate::auth::Right;
 use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::{Definition, Parsed, Queries};
-use hstream_query::engine::{Command, Kind, Query, Statement};
+use crate::query::{
+    Action, Defaults, Definition, Parsed, Queries, QueryCreation, QueryTarget, StreamCreation,
+};
+use hstream_query::engine::{Kind, Query};
 use hstream_query::internal::Warning;
-use hstream_query::internal::{CatalogCommand, SchemaKind, ServerOptions, StatePolicy, quoted_name};
+use hstream_query::internal::{SchemaKind, ServerOptions, StatePolicy, quoted_name};
 use hstreamdb_proto::sql_error::SqlState;
 use refusal::refusal;
 use std::sync::Arc;
@@ -26,18 +28,15 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(150);
 /// right is left to the statement's own refusal.
 pub(super) async fn check(
     node: &Access,
-    command: &mut Command,
+    action: &mut Action,
     parsed: &mut Parsed,
 ) -> Result<Vec<Arc<Definition>>> {
     let queries = queries(node)?;
     let names_table = parsed.outline.names_table;
     let may_manage = |name: &str| node.caller().check(Right::Manage, name).is_ok();
     queries.refresh_names().await;
-    match command {
-        Command::Statement(Statement::CreateView { query, .. })
-        | Command::IfNotExists(Statement::CreateView { query, .. })
-            if names_table =>
-        {
+    match action {
+        Action::CreateQuery(QueryCreation { into: QueryTarget::View, query, .. }) if names_table => {
             let table = queries.context().engine()?.internals().table(query, &parsed.context);
             if table.is_none() {
                 let hint = "For a copy, create a table with a primary key and run INSERT INTO … SELECT. To follow changes, use CREATE VIEW.";
@@ -47,21 +46,21 @@ pub(super) async fn check(
             }
         }
         // The defaults make a view, and the views over it, equal to their `SELECT`.
-        Command::Statement(Statement::CreateView { name, query, .. })
-        | Command::IfNotExists(Statement::CreateView { name, query, .. }) => {
+        Action::CreateQuery(QueryCreation { into: QueryTarget::View, name, query, .. }) => {
             if parsed.outline.replaces && may_manage(name) {
                 check_replacement(queries, name, query, parsed.options)?;
             }
-            if let Some(text) = queries.text_from_earliest(query, parsed) {
-                (*command, *parsed) = queries.parse_instead(node.caller(), parsed, &text)?;
+            if queries.lacks_start(query, parsed) {
+                let defaults = Defaults { from_earliest: true, ..Defaults::default() };
+                (*action, *parsed) = queries.with_defaults(node.caller(), parsed, defaults)?;
             }
             if parsed.outline.replaces {
                 parsed.options.state.get_or_insert(StatePolicy::Rebuild);
                 parsed.options.cascade.get_or_insert(true);
             }
         }
-        Command::Statement(Statement::Drop { kind: kind @ (Kind::Stream | Kind::View), name, .. })
-        | Command::Catalog(CatalogCommand::DropCascade { kind, name, .. })
+        Action::Drop { kind: kind @ (Kind::Stream | Kind::View), name, .. }
+        | Action::DropCascade { kind, name, .. }
             if may_manage(name) =>
         {
             match *kind {
@@ -74,14 +73,14 @@ pub(super) async fn check(
             }
         }
         // The view would hide the new stream.
-        Command::Catalog(CatalogCommand::CreateStream { name, .. })
+        Action::CreateStream(StreamCreation { name, .. })
             if names_table
                 && may_manage(name)
                 && view_named(queries, name).is_some_and(|view| view.own_stream().is_none()) =>
         {
             return Err(refusal(SqlState::DuplicateTable, format!("relation \"{name}\" already exists")));
         }
-        Command::Catalog(CatalogCommand::AlterColumns(name, changes)) if may_manage(name) => {
+        Action::AlterColumns(name, changes) if may_manage(name) => {
             let late = |_| {
                 let message =
                     format!("the statement was not applied, because its check took over {TIMEOUT:?}");
@@ -110,7 +109,7 @@ pub(crate) fn is_keyless_table(node: &Access, name: &str) -> bool {
 }
 
 /// Returns a warning for each view in a `SELECT` that such a table makes inexact.
-pub(crate) fn missing_keys(node: &Access, select: &Command) -> Vec<Warning> {
+pub(crate) fn missing_keys(node: &Access, select: &Action) -> Vec<Warning> {
     let Ok(queries) = queries(node) else { return Vec::new() };
     let views = queries.views_of(select).into_iter().flatten();
     views.filter_map(|view| queries.missing_keys(&view, |name| is_keyless_table(node, name))).collect()

@@ -3,15 +3,12 @@
 use super::refusal::refusal;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
-use crate::query::{AffectedReader, Definition, Queries, Settings, SqlText};
+use crate::query::{Action, AffectedReader, Definition, Queries, Settings, SqlText};
 use crate::routing::call::Call;
 use crate::statement::cascade::RunStep;
 use crate::statement::outcome::Reply;
 use crate::statement::select::{ReadOrigin, Selection, Streams};
-use hstream_query::engine::{Command, Statement};
-use hstream_query::internal::{
-    CatalogCommand, ColumnChange, Schema, SchemaColumn, SchemaKind, changed_schema, quoted_name,
-};
+use hstream_query::internal::{ColumnChange, Schema, SchemaColumn, SchemaKind, changed_schema, quoted_name};
 use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::declared::{ColumnType, Scalar};
 use std::sync::Arc;
@@ -69,8 +66,8 @@ pub(super) async fn check(
 }
 
 /// Whether a statement changes the type of a stream's column so that another zone would give other values.
-pub(in crate::statement) fn converts_in_utc(node: &Access, command: &Command) -> bool {
-    let Command::Catalog(CatalogCommand::AlterColumns(name, changes)) = command else { return false };
+pub(in crate::statement) fn converts_in_utc(node: &Access, action: &Action) -> bool {
+    let Action::AlterColumns(name, changes) = action else { return false };
     let streams = &node.as_server().streams;
     let Some(old) = streams.by_name(name).and_then(|stream| streams.schema(&stream)) else { return false };
     let Ok((Some(new), _)) = changed_schema(Some(&old), changes) else { return false };
@@ -87,9 +84,7 @@ pub(in crate::statement) fn converts_in_utc(node: &Access, command: &Command) ->
 async fn read_all(node: &Access, queries: &Queries, name: &str, schema: Schema) -> Result<()> {
     let sql = format!("SELECT COUNT(*) FROM \"{}\"", name.replace('"', "\"\""));
     let text = SqlText::new(&sql, Settings::new(None).with_defaults(true, false));
-    let (Command::Statement(Statement::Select { query, .. }), mut parsed) =
-        queries.parse_cached(node.caller(), text)?
-    else {
+    let (Action::Select { query, .. }, mut parsed) = queries.parse_cached(node.caller(), text)? else {
         return Err(ServerError::new(Class::StreamNotFound, name));
     };
     parsed.context.schemas.insert(name.to_owned(), Arc::new(schema));

@@ -17,9 +17,9 @@ use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::operations::detached::run_detached;
 use crate::operations::query::queries;
-use crate::query::Parsed;
+use crate::query::{Action, Parsed, QueryCreation, QueryTarget, TableChange};
 use crate::routing::call::Call;
-use hstream_query::engine::{Command, Kind, Statement};
+use hstream_query::engine::Kind;
 use hstream_query::internal::ServerOptions;
 use intention::{Intention, is_temporary};
 use readers::Readers;
@@ -46,31 +46,31 @@ pub(super) async fn refresh(
 pub(super) async fn run_with_readers(
     node: &Access,
     call: &Call,
-    command: Command,
+    action: Action,
     parsed: &Parsed,
     run_step: RunStep,
 ) -> Result<Reply> {
-    let name = match &command {
-        Command::Statement(Statement::CreateView { name, or_replace: true, .. })
-        | Command::AlterTable { name, .. }
-        | Command::Refresh(_, name)
+    let name = match &action {
+        Action::CreateQuery(QueryCreation { into: QueryTarget::View, name, or_replace: true, .. })
+        | Action::AlterTable(TableChange { name, .. })
+        | Action::Refresh(_, name)
             if !call.is_forwarded =>
         {
             name
         }
-        _ => return creation::run(node, call, command, parsed).await,
+        _ => return creation::run(node, call, action, parsed).await,
     };
     let is_online = parsed.options.online.unwrap_or(parsed.settings.online);
     let mut parsed = parsed.clone();
     if is_online {
         parsed.options.online = Some(true);
     }
-    let Some(readers) = Box::pin(Readers::of(node, name, &command, &parsed, is_online)).await? else {
-        return creation::run(node, call, command, &parsed).await;
+    let Some(readers) = Box::pin(Readers::of(node, name, &action, &parsed, is_online)).await? else {
+        return creation::run(node, call, action, &parsed).await;
     };
     let intention = Intention::store(node, &readers.cascade).await?;
     let outcome: Result<Reply> = async {
-        let reply = creation::run(node, call, command, &parsed).await?;
+        let reply = creation::run(node, call, action, &parsed).await?;
         let warnings = steps::run(node, &readers.cascade, run_step).await?;
         Ok(reply.with_warnings(warnings).with_warnings(readers.left_outdated(node).await?))
     }

@@ -4,10 +4,10 @@ use crate::auth::Principal;
 use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::{Cascade, Definition, DryRun, Parsed};
+use crate::query::{Action, Cascade, Definition, DryRun, Parsed, TableChange};
 use crate::statement::view_sinks::ViewSink;
 use crate::store::now_ms;
-use hstream_query::engine::{Command, Kind};
+use hstream_query::engine::Kind;
 use hstream_query::internal::StatePolicy;
 use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
@@ -36,25 +36,27 @@ impl Readers {
     pub(super) async fn of(
         node: &Access,
         name: &str,
-        command: &Command,
+        action: &Action,
         parsed: &Parsed,
         is_online: bool,
     ) -> Result<Option<Readers>> {
-        let scope = match (command, parsed.options.cascade) {
+        let scope = match (action, parsed.options.cascade) {
             (_, Some(true)) => Scope::All,
-            (Command::AlterTable { widened, .. }, _) if !widened.is_empty() => Scope::Widened(widened),
-            (Command::Statement(_), None) if is_online => Scope::Views,
+            (Action::AlterTable(TableChange { widened, .. }), _) if !widened.is_empty() => {
+                Scope::Widened(widened)
+            }
+            (Action::CreateQuery(_), None) if is_online => Scope::Views,
             _ => return Ok(None),
         };
         let queries = queries(node)?;
         let caller = node.caller();
-        let view = match command {
-            Command::Refresh(Kind::Query, _) => queries.named(name).await,
+        let view = match action {
+            Action::Refresh(Kind::Query, _) => queries.named(name).await,
             _ => queries.view(name).await,
         };
         let view = match view {
             // `CREATE OR REPLACE` is refused for a table.
-            Ok(view) if view.is_view && !(view.is_table() && matches!(command, Command::Statement(_))) => {
+            Ok(view) if view.is_view && !(view.is_table() && matches!(action, Action::CreateQuery(_))) => {
                 view
             }
             Err(error) if error.class() != Some(Class::ViewNotFound) => return Err(error),
@@ -64,7 +66,7 @@ impl Readers {
         let mut readers = scope.readers(node, &view).await?;
         let mut checked = None;
         if is_online && !readers.is_empty() {
-            let mut dry_run = DryRun::of(queries, caller, &view, (command, parsed)).await?;
+            let mut dry_run = DryRun::of(queries, caller, &view, (action, parsed)).await?;
             // Programs repeat their statements at each start, which must not depend on the readers.
             if scope == Scope::Views && !dry_run.changes(&view) {
                 return Ok(None);
@@ -106,9 +108,9 @@ impl Readers {
             is_online,
             ..Cascade::default()
         };
-        match command {
-            Command::Refresh(..) => {}
-            Command::AlterTable { statement, .. } => cascade.await_change(&view, statement),
+        match action {
+            Action::Refresh(..) => {}
+            Action::AlterTable(TableChange { statement, .. }) => cascade.await_change(&view, statement),
             _ => cascade.await_change(&view, &parsed.plain_text),
         }
         Ok(Some(Readers { cascade, partly_refreshed }))

@@ -4,12 +4,11 @@ use super::intention::is_temporary;
 use crate::error::{Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::Cascade;
+use crate::query::{Cascade, refresh_statement};
 use crate::routing::placement::without_redirect;
 use crate::statement::cascade::RunStep;
 use crate::statement::view_sinks::ViewSink;
 use hstream_query::internal::{StatePolicy, quoted_name};
-use hstreamdb_proto::parse::sql::with_option;
 
 /// Returns the warnings of the readers.
 pub(super) async fn run(node: &Access, cascade: &Cascade, run_step: RunStep) -> Result<Vec<String>> {
@@ -26,13 +25,7 @@ pub(super) async fn run(node: &Access, cascade: &Cascade, run_step: RunStep) -> 
             continue;
         }
         let reader = query.reader_id().to_string();
-        let mut sql = format!("REFRESH QUERY {};", quoted_name(id));
-        if let Some(state) = state {
-            sql = with_option(&sql, "STATE", state);
-        }
-        if cascade.is_online {
-            sql = with_option(&sql, "ONLINE", "TRUE");
-        }
+        let sql = refresh_statement(id, state.as_deref(), cascade.is_online);
         let reply = run_step(node, sql).await.map_err(|error| interrupted(cascade, &reader, error))?;
         warnings.extend(reply.warnings.iter().map(|text| format!("{reader}: {text}")));
     }

@@ -8,9 +8,8 @@ use crate::auth::Right;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::in_place;
+use crate::query::{Action, in_place};
 use crate::query::{RunningScan, ScanSource};
-use hstream_query::engine::{Command, Statement};
 
 /// The treatment of a source that is a stream.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -89,8 +88,8 @@ impl Selection {
         if queries.schema_of(&table).ok()?? == *context.schemas.get(name)? {
             return None;
         }
-        let (command, parsed) = queries.parse_cached(node.caller(), self.parsed.request()).ok()?;
-        let Command::Statement(Statement::Select { query, .. }) = command else { return None };
+        let (action, parsed) = queries.parse_cached(node.caller(), self.parsed.request()).ok()?;
+        let Action::Select { query, .. } = action else { return None };
         (parsed.context.schemas != context.schemas).then_some(Selection { query, parsed })
     }
 

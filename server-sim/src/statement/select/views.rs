@@ -9,10 +9,12 @@ use super::snapshot::Snapshot;
 use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::{Definition, HeldViews, ScanView, Settings, SharedSource, SqlText, Tails, ViewPages};
+use crate::query::{
+    Action, Definition, HeldViews, ScanView, Settings, SharedSource, SqlText, Tails, ViewPages,
+};
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use hstream_query::engine::{Command, Context, Statement};
+use hstream_query::engine::Context;
 use hstream_query::internal::ViewFetch;
 use hstream_query::internal::Warning;
 use std::collections::BTreeMap;
@@ -37,9 +39,7 @@ fn selection(node: &Access, view: &Definition, fetch: ViewFetch, skips_errors: b
     let sql = format!("SELECT {items} FROM \"{}\"{filter}{option};", name.replace('"', "\"\""));
     let settings = Settings { skips_errors, ..queries.settings() };
     let text = SqlText { parameters: &parameters, ..SqlText::new(&sql, settings) };
-    let (Command::Statement(Statement::Select { query, .. }), parsed) =
-        queries.parse_cached(node.caller(), text)?
-    else {
+    let (Action::Select { query, .. }, parsed) = queries.parse_cached(node.caller(), text)? else {
         return Err(ServerError::new(Class::ViewNotFound, name.as_str()));
     };
     Ok(Selection { query, parsed })
