@@ -1,4 +1,4 @@
-"""Changes the definitions of views and tables under appends, trims, recreated streams and kills. A model has the rows."""
+"""Changes views and tables under appends, trims, recreated streams and kills, and compares them with a model."""
 
 from __future__ import annotations
 
@@ -99,7 +99,8 @@ class ViewRound:
             history.append(event.__name__)
             event()
             self.append()
-            if problem := self.problem():
+            problem = self.problem()
+            if problem is not None:
                 return f"after {', '.join(history)}: {problem}"
         return None
 

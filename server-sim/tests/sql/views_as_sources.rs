@@ -174,7 +174,8 @@ async fn a_query_continues_after_each_of_its_streams_is_deleted_and_created_agai
     client.delete_stream("orders", force()).await.unwrap();
     assert!(until_aborted(&client, "priced").await.contains("source stream orders was deleted"));
     run(&client, &["CREATE STREAM orders;"]).await;
-    assert_eq!(warning(&client, &replace).await, None);
+    let recreated = warning(&client, &replace).await.unwrap();
+    assert!(recreated.contains("stream orders was deleted and created again"), "{recreated}");
     order(&client, 2).await;
 
     run(&client, &["TERMINATE QUERY prices;"]).await;

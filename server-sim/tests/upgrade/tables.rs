@@ -151,7 +151,7 @@ async fn tables_and_connectors_survive_upgrade_and_rollback_of_a_data_directory(
 #[ignore = "run by dev/upgrade.sh"]
 async fn columns_that_were_appended_in_memory_have_their_defaults_in_the_preceding_release() {
     let folder = tempfile::tempdir().unwrap();
-    let mut server = start(&server_binary(), folder.path(), Store::Embedded);
+    let server = start(&server_binary(), folder.path(), Store::Embedded);
     let client = client_of(server.port()).await;
     for statement in [
         "CREATE TABLE t (id INT PRIMARY KEY);",

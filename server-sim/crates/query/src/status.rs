@@ -81,6 +81,8 @@ struct LiveStatus {
     large_entries: Mutex<Vec<(Lsn, usize)>>,
     /// The append-time watermark of the last step.
     watermark_ms: AtomicU64,
+    /// Whether the operator then had state that the passing of time changes.
+    has_deadline: AtomicBool,
     is_finished: AtomicBool,
     initial_results: OnceLock<u64>,
     /// Changes once per run, when the run is healthy.
@@ -150,6 +152,12 @@ impl QueryStats {
     #[doc(hidden)]
     pub fn watermark_ms(&self) -> u64 {
         self.0.watermark_ms.load(Ordering::Relaxed)
+    }
+
+    /// Internal. Returns whether the passing of time will change the state, as with open windows or `NOW()`.
+    #[doc(hidden)]
+    pub fn has_deadline(&self) -> bool {
+        self.0.has_deadline.load(Ordering::Relaxed)
     }
 
     pub(crate) fn set_watermark(&self, time_ms: u64) {
@@ -248,6 +256,9 @@ impl QueryStats {
 
     pub(crate) fn observe(&self, operator: &mut dyn Operator) {
         self.set_holdup(operator.holdup());
+        let has_deadline =
+            operator.table().is_none() && operator.due_ms().or(operator.clock_due_ms()).is_some();
+        self.0.has_deadline.store(has_deadline, Ordering::Relaxed);
         *self.0.failures.lock() = operator.current_failures().unwrap_or_default();
         *self.0.copy_bytes.lock() = operator.copy_bytes();
     }

@@ -21,15 +21,7 @@ pub(super) async fn check(node: &Access) -> Result<Vec<Finding>> {
         let reader = query.definition.reader_id();
         let subject = Subject::new(reader.kind.as_str(), reader.name);
         found.extend(of_state(&subject, &query, space));
-        if let Some(rest) = query.report.late_for() {
-            let text = format!(
-                "{subject} drops new records as late for another {}, because a clock was ahead",
-                span(rest)
-            );
-            let remedy = "correct the clocks, then drop it and create it again WITH (START = LATEST); a SELECT over \
-                          its stream still counts the dropped records";
-            found.push(subject.finding(WatermarkAhead, text, remedy));
-        }
+        found.extend(of_watermark(&subject, &query));
         for warning in query.report.warnings.iter().filter(|warning| warning.reason == "outdated") {
             let remedy =
                 "refresh it, replace it with a statement that fits the current definitions, or drop it";
@@ -44,6 +36,20 @@ pub(super) async fn check(node: &Access) -> Result<Vec<Finding>> {
         }
     }
     Ok(found)
+}
+
+fn of_watermark(subject: &Subject, query: &QueryDetails) -> Option<Finding> {
+    let lead = span(query.report.watermark_lead()?);
+    let text = format!(
+        "{subject} is {lead} ahead of the clock, because a clock was wrong; until that time, it treats new records as \
+         late or expired"
+    );
+    let restart = if query.definition.is_view {
+        "drop it, and create it again WITH (START = LATEST)"
+    } else {
+        "terminate it, and run its SELECT as an INSERT INTO its stream WITH (START = LATEST)"
+    };
+    Some(subject.finding(WatermarkAhead, text, format!("correct the clocks; then {restart}")))
 }
 
 fn of_state(subject: &Subject, query: &QueryDetails, space: DiskSpace) -> Option<Finding> {

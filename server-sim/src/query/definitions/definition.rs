@@ -65,7 +65,7 @@ pub struct Definition {
     /// An effect of the last `CREATE` that its user may not expect, as a sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
-    /// The notice of the last replacement that has lost state. It remains until the state starts anew.
+    /// The notice of the last replacement that has lost state. It remains until a rebuild from whole streams.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state_loss: Option<String>,
     /// The distinct source streams in statement order, including those behind views.

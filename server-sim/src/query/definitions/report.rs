@@ -55,7 +55,7 @@ pub struct Report {
     /// The reason why results wait although the query has read all records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub holdup: Option<Holdup>,
-    /// The append-time watermark, if it was ahead of the owner's clock.
+    /// The append-time watermark, if it was ahead of the owner's clock and the query depends on it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub future_watermark_ms: Option<u64>,
     /// Results written when the query first had no work left, which include those for the rows of the views that it
@@ -140,16 +140,18 @@ fn is_future(time_ms: u64) -> bool {
 }
 
 impl Report {
-    /// Returns for how long the query will drop new records as late, because a clock was ahead.
-    pub fn late_for(&self) -> Option<Duration> {
-        let until_ms = self.future_watermark_ms.filter(|time_ms| is_future(*time_ms))?;
-        self.dropped.contains_key(LATE).then(|| Duration::from_millis(until_ms.saturating_sub(now_ms())))
+    /// Returns how far the query's time is ahead of the clock, because a clock was once ahead.
+    pub fn watermark_lead(&self) -> Option<Duration> {
+        let time_ms = self.future_watermark_ms.filter(|time_ms| is_future(*time_ms))?;
+        Some(Duration::from_millis(time_ms.saturating_sub(now_ms())))
     }
 
     /// Builds the report of a running query.
     pub fn now(task: Status, stats: &engine::QueryStats) -> Report {
         let now = stats.now();
         let dropped = dropped_rows(&now);
+        let watermark_ms = stats.watermark_ms();
+        let depends_on_time = stats.has_deadline() || dropped.contains_key(LATE);
         let waits_for = now.waits.map(|why| (why, None));
         Report {
             task: Status { waits_for, ..task },
@@ -164,7 +166,7 @@ impl Report {
             warnings: stats.warnings(),
             notices: stats.notices(),
             holdup: stats.holdup().map(|holdup| Holdup { cause: holdup.cause, until_ms: holdup.until_ms }),
-            future_watermark_ms: Some(stats.watermark_ms()).filter(|time_ms| is_future(*time_ms)),
+            future_watermark_ms: (depends_on_time && is_future(watermark_ms)).then_some(watermark_ms),
             initial_results: stats.initial_results(),
             build: stats.build(),
             full: stats.fullness().map(Full::of),
@@ -278,15 +280,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_future_watermark_counts_while_it_is_ahead_and_once_it_has_made_a_record_late() {
-        let report = |ahead_ms: u64, reason: &str| Report {
-            future_watermark_ms: Some(now_ms() + ahead_ms),
-            dropped: [(reason.to_owned(), Dropped::default())].into(),
-            ..Report::default()
-        };
-        assert!(report(3_600_000, LATE).late_for().is_some_and(|rest| rest.as_secs() > 3000));
-        assert_eq!(report(3_600_000, GONE).late_for(), None);
-        assert_eq!(report(0, LATE).late_for(), None);
+    fn a_future_watermark_counts_only_while_it_is_ahead() {
+        let report =
+            |ahead_ms| Report { future_watermark_ms: Some(now_ms() + ahead_ms), ..Report::default() };
+        assert!(report(3_600_000).watermark_lead().is_some_and(|lead| lead.as_secs() > 3000));
+        assert_eq!(report(0).watermark_lead(), None);
     }
 
     #[test]

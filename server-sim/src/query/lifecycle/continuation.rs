@@ -43,6 +43,11 @@ impl Continuation {
         | Continuation::Rebuild { notice, .. }) = self;
         notice.as_deref().filter(|notice| *notice != PLAN_KEPT)
     }
+
+    /// Like [`Continuation::loss`], if the results differ from now on.
+    pub(super) fn lasting_loss(&self) -> Option<&str> {
+        self.loss().filter(|notice| *notice != GROUPS_KEPT)
+    }
 }
 
 impl Queries {

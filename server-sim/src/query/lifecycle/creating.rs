@@ -10,6 +10,7 @@ use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::{Definition, Target};
+use crate::query::definitions::inputs::ViewCopy;
 use crate::query::definitions::statement::{
     NewQuery, NewStatement, QueryTarget, made_as, name_taken, refused,
 };
@@ -160,7 +161,7 @@ impl Queries {
                 write_seed(&self.context, &claim, &definition, resolved.seed(views)).await?;
             }
             self.context.write(&claim, &definition).await?;
-            self.confirm(&definition).await
+            self.confirm(&definition, &[]).await
         };
         if let Err(error) = written.await {
             self.roll_back(&definition, made, query, &claim).await;
@@ -272,14 +273,15 @@ impl Queries {
 
     /// Repeats the checks once the definition is visible to other nodes: the sources must still exist, and no
     /// concurrently created query may form a cycle with this one or maintain the same view.
-    pub(super) async fn confirm(&self, definition: &Definition) -> Result<()> {
+    pub(super) async fn confirm(&self, definition: &Definition, kept_tables: &[ViewCopy]) -> Result<()> {
         for source in &definition.sources {
             if !self.context.streams.confirm(&source.name, source.stream).await? {
                 return Err(ServerError::new(Class::StreamNotFound, source.name.clone()));
             }
         }
         self.context.catalog.catch_up().await?;
-        self.context.confirm_copies(&Vec::from_iter(definition.copies().cloned())).await?;
+        let copies = definition.copies().filter(|copy| kept_tables.iter().all(|kept| kept.name != copy.name));
+        self.context.confirm_copies(&Vec::from_iter(copies.cloned())).await?;
         for log in definition.followed_logs() {
             if !self.context.streams.confirm(&log.name, log.stream).await? {
                 return Err(ServerError::new(

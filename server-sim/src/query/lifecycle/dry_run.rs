@@ -1,5 +1,6 @@
 //! Plans the change of a view or a table and the refreshes of its readers, without any effect.
 
+use super::replacing::Bound;
 use crate::auth::Principal;
 use crate::error::Result;
 use crate::query::definitions::action::Action;
@@ -71,13 +72,12 @@ impl<'a> DryRun<'a> {
     pub async fn bind(&self, query: &Definition) -> Result<()> {
         let server = Principal::anonymous();
         let statement = self.queries.as_new(&server, query, None, &self.planned)?;
-        self.queries.bind_replacement(&server, query, &statement, &self.planned).await.map(drop)
+        self.queries.bind_replacement(&server, query, &statement, &self.planned, &[]).await.map(drop)
     }
 
     async fn replace(&mut self, before: &Definition, statement: &NewStatement) -> Result<()> {
-        let (mut after, ..) =
-            self.queries.bind_replacement(self.caller, before, statement, &self.planned).await?;
-        self.queries.plan_replacement(before, &mut after, statement).await?;
+        let (Bound { after, .. }, _) =
+            self.queries.plan_replacement(self.caller, before, statement, &self.planned).await?;
         self.queries.check_cycle(&after)?;
         self.misfit_tables.extend(self.queries.misfit_tables(before, &after));
         self.enter(after);

@@ -11,13 +11,13 @@ use crate::cluster::ownership::Claim;
 use crate::error::Result;
 use crate::query::definitions::catalog::Planned;
 use crate::query::definitions::definition::{Definition, Source};
-use crate::query::definitions::inputs::Input;
+use crate::query::definitions::inputs::{Input, ViewCopy};
 use crate::query::definitions::statement::NewStatement;
 use crate::query::planning::resolving::Resolved;
 use crate::query::running::handle::QueryHandle;
 use crate::query::running::manager::{FLUSH_TIMEOUT, Queries};
 use crate::query::running::run_loop::flush_results;
-use crate::store::now_ms;
+use crate::store::{FIRST_LSN, now_ms};
 use crate::task::{DesiredState, TaskHandle as _, checkpoint, new_task};
 use hstream_query::ViewState;
 use hstream_query::internal::StatePolicy;
@@ -25,15 +25,80 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::timeout;
 
+/// A new statement with its sources and its plan.
+pub(super) struct Bound {
+    pub after: Definition,
+    resolved: Resolved,
+    plan_notice: Option<String>,
+    /// The altered tables whose earlier columns it keeps.
+    kept_tables: Vec<ViewCopy>,
+}
+
+/// Whether each stream that a statement names is read from the first record that it has ever had.
+fn reads_whole_streams(inputs: &[Input]) -> bool {
+    let mut starts = inputs.iter().filter_map(Input::as_stream).flat_map(|stream| &stream.start);
+    starts.all(|(_, batch, _)| *batch <= FIRST_LSN)
+}
+
 impl Queries {
-    /// Returns the new definition of a query, its sources, and the warning about its plan. It changes nothing.
+    /// Binds a replacement, and decides on the state. It changes nothing.
+    ///
+    /// An unchanged statement keeps the earlier columns of an altered table that does not affect it, if it can then
+    /// continue. New columns would cost it its state.
+    pub(super) async fn plan_replacement(
+        &self,
+        caller: &Principal,
+        before: &Definition,
+        statement: &NewStatement,
+        planned: &Planned,
+    ) -> Result<(Bound, Continuation)> {
+        let kept_tables = self.unaffecting_tables(before, statement, planned)?;
+        if !kept_tables.is_empty()
+            && let Ok(mut bound) =
+                self.bind_replacement(caller, before, statement, planned, &kept_tables).await
+            && let Ok(continuation @ Continuation::Resume { notice: None }) =
+                self.decide_on_state(before, &mut bound.after, statement).await
+        {
+            return Ok((bound, continuation));
+        }
+        let mut bound = self.bind_replacement(caller, before, statement, planned, &[]).await?;
+        let continuation = self.decide_on_state(before, &mut bound.after, statement).await?;
+        Ok((bound, continuation))
+    }
+
+    /// Lists the copies of those tables that were altered without an effect on an unchanged statement.
+    fn unaffecting_tables(
+        &self,
+        before: &Definition,
+        statement: &NewStatement,
+        planned: &Planned,
+    ) -> Result<Vec<ViewCopy>> {
+        if statement.is_refresh || !self.is_unchanged(before, statement)? {
+            return Ok(Vec::new());
+        }
+        let is_unaffecting = |copy: &&ViewCopy| {
+            let table = planned.get(&copy.name).cloned().or_else(|| self.view_as_source(&copy.name));
+            table.is_some_and(|table| {
+                table.is_table && table.sql != copy.sql && self.context.is_unaffected(before, copy, &table)
+            })
+        };
+        Ok(before.copies().filter(is_unaffecting).cloned().collect())
+    }
+
+    fn is_unchanged(&self, before: &Definition, statement: &NewStatement) -> Result<bool> {
+        let discards = statement.server_options.state == Some(StatePolicy::Discard);
+        Ok(!discards && statement.repeats(&**self.context.engine()?, before))
+    }
+
+    /// Resolves and plans the new statement, with the earlier columns of `kept_tables`. It changes nothing.
     pub(super) async fn bind_replacement(
         &self,
         caller: &Principal,
         before: &Definition,
         statement: &NewStatement,
         planned: &Planned,
-    ) -> Result<(Definition, Resolved, Option<String>)> {
+        kept_tables: &[ViewCopy],
+    ) -> Result<Bound> {
         self.check_replaceable(before, &statement.context)?;
         before.check_create(caller)?;
         let mut after = before.clone();
@@ -41,13 +106,16 @@ impl Queries {
         if statement.server_options.skip_errors == Some(false) {
             after.stop_skipping_errors(now_ms());
         }
-        let resolved =
+        let mut resolved =
             self.resolve_planned(caller, &statement.query, statement.context.rules(), planned).await?;
+        let mut schemas = resolved.schemas(&statement.namespace);
+        for table in kept_tables {
+            resolved.keep_copy(table);
+            let name = table.name.strip_prefix(&statement.namespace).unwrap_or(&table.name);
+            schemas.extend(before.context().schemas.remove_entry(name));
+        }
         resolved.store_in(&mut after);
-        let schemas = resolved.schemas(&statement.namespace);
-        let is_unchanged = statement.server_options.state != Some(StatePolicy::Discard)
-            && statement.repeats(&**self.context.engine()?, before);
-        let plan_notice = if is_unchanged {
+        let plan_notice = if self.is_unchanged(before, statement)? {
             self.choose_plan_again(&mut after, schemas)?
         } else {
             self.choose_plan(&mut after, schemas)?
@@ -60,11 +128,11 @@ impl Queries {
             after.belongs_to(caller);
         }
         after.terminated = false;
-        Ok((after, resolved, plan_notice))
+        Ok(Bound { after, resolved, plan_notice, kept_tables: kept_tables.to_vec() })
     }
 
     /// Decides on the state of a bound replacement, and enters its origin in `after`. It changes nothing else.
-    pub(super) async fn plan_replacement(
+    async fn decide_on_state(
         &self,
         before: &Definition,
         after: &mut Definition,
@@ -97,9 +165,8 @@ impl Queries {
         claim: Claim,
     ) -> Result<()> {
         let before = self.manager.find(query.name()).await?;
-        let (mut after, mut resolved, plan_notice) =
-            self.bind_replacement(caller, &before, &statement, &Planned::new()).await?;
-        let continuation = self.plan_replacement(&before, &mut after, &statement).await?;
+        let (Bound { mut after, mut resolved, plan_notice, kept_tables }, continuation) =
+            self.plan_replacement(caller, &before, &statement, &Planned::new()).await?;
         self.renew_targets(&mut after).await?;
         self.check_cycle(&after)?;
         self.open_logs(&mut resolved, &after.features).await?;
@@ -109,15 +176,11 @@ impl Queries {
         let mut views = BTreeMap::new();
         let recreated = recreated_source(&before, &after, &continuation);
         let lookups = self.repeated_lookups(&before, &after, &continuation);
-        let loss = continuation.loss().map(str::to_owned).or_else(|| recreated.clone());
+        let loss = continuation.lasting_loss().map(str::to_owned).or_else(|| recreated.clone());
         let starts_anew = matches!(
             continuation,
             Continuation::Reset { .. } | Continuation::Rebuild { keeps_start: false, .. }
         );
-        if loss.is_some() || starts_anew {
-            after.state_loss = loss;
-        }
-        let mut from_earliest = statement.options.from_earliest;
         let notice = match continuation {
             Continuation::Resume { notice } => {
                 let copies = resolved.inputs.iter_mut().zip(&kept).filter(|(_, old)| old.as_view().is_some());
@@ -132,13 +195,17 @@ impl Queries {
                 views = self.load_views(&mut resolved).await?;
                 if !keeps_start {
                     kept.clear();
-                    from_earliest |= statement.is_refresh && self.is_from_earliest(&before);
                 }
                 notice
             }
         };
+        let from_earliest =
+            statement.options.from_earliest || (statement.is_refresh && self.is_from_earliest(&before));
         self.start_streams(&mut resolved, from_earliest, &kept).await?;
         resolved.store_in(&mut after);
+        if loss.is_some() || (starts_anew && reads_whole_streams(&resolved.inputs)) {
+            after.state_loss = loss;
+        }
         self.context.catalog.catch_up().await?;
         let notices = notice
             .into_iter()
@@ -179,7 +246,7 @@ impl Queries {
             })
         };
         let after = store(DesiredState::Running, after).await?;
-        if let Err(error) = self.confirm(&after).await {
+        if let Err(error) = self.confirm(&after, &kept_tables).await {
             store(before.intent.wanted, (*before).clone()).await?;
             self.remove_replaced(&after, &before).await;
             return Err(error);

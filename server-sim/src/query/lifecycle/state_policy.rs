@@ -53,6 +53,9 @@ impl Queries {
                 Continuation::Resume { notice: Some(notice) }
             });
         }
+        if resets_without_loss && policy.is_none() && matches!(chosen, Continuation::Reset { .. }) {
+            return Ok(Continuation::Reset { notice: None });
+        }
         let (Some(policy), Some(loss)) = (policy, chosen.loss()) else { return Ok(chosen) };
         if policy == StatePolicy::Discard {
             return Ok(chosen);

@@ -1,9 +1,10 @@
 //! Chooses the defaults of `START` and `DURATION` for a definition. Its stored text has them, so that it means the same
 //! on any node.
 
+use super::dialects::with_dialect_of;
 use super::existing::{is_same_text, split_head};
 use super::parsed::{Parsed, SqlText};
-use super::rendering::{Defaults, rendered, with_dialect_of};
+use super::rendering::{Defaults, rendered};
 use crate::auth::Principal;
 use crate::error::Result;
 use crate::query::definitions::action::Action;

@@ -9,7 +9,7 @@
 //! | any other | the default of the node that the client called |
 
 use super::parsed::{Parsed, SqlText};
-use super::rendering::rendered;
+use super::rendering::{rendered, with_options};
 use super::schemas::KnownNames;
 use super::settings::Settings;
 use super::stalling::without_stalling;
@@ -27,6 +27,12 @@ use std::sync::Arc;
 /// Whether the dialect that a statement or its node has chosen has a strict mode.
 pub(super) fn has_strict_mode(outline: &Outline, settings: Settings) -> bool {
     outline.dialect.or(settings.default_dialect) != Some(Dialect::FIRST)
+}
+
+/// Gives another text the option `DIALECT` of a statement.
+pub(super) fn with_dialect_of(outline: &Outline, text: &str) -> String {
+    let dialect = outline.dialect.map(|dialect| dialect.0.to_string());
+    with_options(text, [("DIALECT", dialect.as_deref())])
 }
 
 impl Queries {

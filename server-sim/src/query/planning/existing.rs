@@ -94,10 +94,7 @@ impl Queries {
             let remedy = if stored.is_view {
                 "drop it and create it again".to_owned()
             } else {
-                format!(
-                    "REFRESH QUERY {} continues it with the new records of {name}",
-                    quoted_name(&stored.id)
-                )
+                format!("REFRESH QUERY {} continues it with the new stream", quoted_name(&stored.id))
             };
             return Some(format!(
                 "and gets no further rows, because its stream {name} was deleted; {remedy}"

@@ -29,8 +29,8 @@ impl Queries {
         self.choose_plan_among(definition, schemas, self.context.engine()?.planner().features())
     }
 
-    /// Like [`Queries::choose_plan`], for an unchanged statement. It gains no refusal, which would only restart its query
-    /// and keep it from earlier releases.
+    /// Like [`Queries::choose_plan`], for an unchanged statement. It gains no refusal, which would only restart its
+    /// query and keep it from earlier releases.
     pub(in crate::query) fn choose_plan_again(
         &self,
         definition: &mut Definition,

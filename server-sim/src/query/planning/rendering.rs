@@ -3,7 +3,7 @@
 //! Released nodes compare stored texts, so the order of the options and their spaces are part of the stored format.
 
 use super::parsed::Parsed;
-use hstream_query::internal::{Outline, ServerOptions, StatePolicy, quoted_name};
+use hstream_query::internal::{ServerOptions, StatePolicy, quoted_name};
 use hstreamdb_proto::parse::sql::with_option;
 
 /// The defaults of a new query that its stored text must have.
@@ -52,12 +52,6 @@ pub(super) fn rendered(text: &str, written: ServerOptions, all: ServerOptions) -
     with_options(text, defaults)
 }
 
-/// Gives another text the option `DIALECT` of a statement.
-pub(super) fn with_dialect_of(outline: &Outline, text: &str) -> String {
-    let dialect = outline.dialect.map(|dialect| dialect.0.to_string());
-    with_options(text, [("DIALECT", dialect.as_deref())])
-}
-
 /// Returns the statement with which a cascade refreshes one query. `state` is the value of the option `STATE`.
 pub(crate) fn refresh_statement(id: &str, state: Option<&str>, is_online: bool) -> String {
     let text = format!("REFRESH QUERY {};", quoted_name(id));
@@ -65,7 +59,7 @@ pub(crate) fn refresh_statement(id: &str, state: Option<&str>, is_online: bool) 
 }
 
 /// Adds the options that have a value, in order.
-fn with_options<const N: usize>(text: &str, options: [(&str, Option<&str>); N]) -> String {
+pub(super) fn with_options<const N: usize>(text: &str, options: [(&str, Option<&str>); N]) -> String {
     let mut text = text.to_owned();
     for (name, value) in options {
         if let Some(value) = value {

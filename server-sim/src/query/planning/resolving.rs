@@ -10,7 +10,7 @@ use crate::query::definitions::catalog::Planned;
 use crate::query::definitions::definition::{Definition, Source};
 use crate::query::definitions::followed::uses;
 use crate::query::definitions::inputs::{
-    Input, Schemas, StreamInput, context_sources, earliest_starts, flatten, stream_names,
+    Input, Schemas, StreamInput, ViewCopy, context_sources, earliest_starts, flatten, stream_names,
 };
 use crate::query::definitions::statement::refused;
 use crate::query::running::manager::Queries;
@@ -54,6 +54,15 @@ impl Resolved {
         let start = stream.shards.iter().map(|shard| (shard.id, FIRST_LSN, 0)).collect();
         self.inputs.push(Input::Stream(StreamInput { name: stream.name.clone(), start }));
         self.stream_ids.insert(stream.name.clone(), stream.id);
+    }
+
+    /// Uses an earlier copy of a table in place of its current definition.
+    pub fn keep_copy(&mut self, table: &ViewCopy) {
+        for input in &mut self.inputs {
+            if input.as_view().is_some_and(|copy| copy.name == table.name) {
+                *input = Input::View(table.clone());
+            }
+        }
     }
 
     /// Returns the distinct streams, each with the earliest start that any use needs.

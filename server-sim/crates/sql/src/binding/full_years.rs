@@ -3,10 +3,13 @@
 //! A stored query without the feature [`FULL_YEARS`] reads the first number as the year.
 
 use super::bound::Bound;
+use super::json_operands::string_literal;
 use super::scope::Binder;
 use crate::expressions::cast::{Modifier, Target, check_year};
 use crate::expressions::functions::revised::FULL_YEAR;
 use crate::expressions::{Expression, Operation};
+use crate::syntax::ast::Located;
+use crate::values::declared::DeclaredColumn;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
 use hstream_query::internal::feature::FULL_YEARS;
@@ -42,7 +45,19 @@ impl Binder<'_> {
         }
     }
 
-    /// Checks a value that a statement writes to a column. The default of a stored table must stay valid.
+    /// Checks the `DEFAULT` of a new column. A stored table is bound without the feature.
+    pub(super) fn check_default_year(
+        &self,
+        default: &Located,
+        column: &DeclaredColumn,
+    ) -> Result<(), SqlError> {
+        let (Some(to), Some(text)) = (column.types().only(), string_literal(&default.expr)) else {
+            return Ok(());
+        };
+        self.check_literal_year(default.tokens.start, to, text)
+    }
+
+    /// Checks a value that a statement writes to a column.
     pub(super) fn check_written_year(&self, to: Option<Type>, value: &Value<'_>) -> Result<(), Fault> {
         if to.is_some_and(|to| self.needs_full_year(to)) && !self.is_definition {
             check_year(value)?;

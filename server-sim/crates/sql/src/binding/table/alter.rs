@@ -115,6 +115,9 @@ impl Binder<'_> {
     fn added_column(&mut self, written: &ColumnDefinition) -> Result<SchemaColumn, SqlError> {
         let column = self.schema_column(written)?;
         let declared = DeclaredColumn::try_from(&column).map_err(|why| self.error(written.at, why))?;
+        if let Some(default) = &written.default {
+            self.check_default_year(default, &declared)?;
+        }
         let default =
             written.default.as_ref().map(|value| self.column_default(value, &declared)).transpose()?;
         let problem = match default {

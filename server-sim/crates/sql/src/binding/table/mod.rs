@@ -53,11 +53,11 @@ pub(super) fn statement(
                 Err(error) if is_stream => return binder.keyless_table(table).map(Some).map_err(|_| error),
                 bound => bound?,
             };
-            // The defaults must mean the same in the session.
             for (column, written) in plan.columns.iter().zip(&table.columns.columns) {
-                if let Some(default) =
-                    written.default.as_ref().filter(|_| binder.rules.session.checks_meaning)
-                {
+                let Some(default) = &written.default else { continue };
+                binder.check_default_year(default, &column.declared)?;
+                // The default must mean the same in the session.
+                if binder.rules.session.checks_meaning {
                     binder.column_default(default, &column.declared)?;
                 }
             }
