@@ -115,6 +115,29 @@ def update_rates(node: Node, settings: argparse.Namespace, rows: int) -> List[fl
     return [median(ours) / UPDATE_SECONDS, median(theirs)]
 
 
+def pauses_for_new_columns(node: Node) -> List[float]:
+    """The milliseconds of the slowest read and of the slowest update, while the table gains three columns."""
+
+    def add_columns() -> None:
+        for number in range(3):
+            time.sleep(0.5)
+            node.rest.sql("ALTER TABLE o ADD COLUMN note_%d TEXT DEFAULT 'none'" % number)
+            node.wait_for(["o"])
+
+    def slowest(statement: str) -> float:
+        rest, times = Rest(node.server), [0.0]
+        while not adding.done():
+            times.append(read_milliseconds(rest, statement))
+            time.sleep(0.005)
+        return max(times)
+
+    with ThreadPoolExecutor(3) as pool:
+        adding = pool.submit(add_columns)
+        pauses = list(pool.map(slowest, [BY_KEY, UPDATE % "7" + " WITH (WAIT = TRUE)"]))
+    adding.result()
+    return pauses
+
+
 def compare(settings: argparse.Namespace, folder: str) -> Dict[str, Any]:
     rows = settings.records or (QUICK_ROWS if settings.quick else ROWS)
     figures: Dict[str, Any] = {}
@@ -152,6 +175,8 @@ def compare(settings: argparse.Namespace, folder: str) -> Dict[str, Any]:
         show("Peak MiB of the process", node.peak_mebibytes())
         show("CPU seconds to restart with the views, and without", node.restart_cpu(["o", "c", *VIEWS]), without_views)
         show("Peak MiB of that restart", node.peak_mebibytes())
+        for name, pause in zip(("read", "update"), pauses_for_new_columns(node)):
+            show("Milliseconds for the slowest %s during ADD COLUMN" % name, pause)
         node.expect("SELECT n FROM counted", rows)
         node.expect("SELECT COUNT(*) AS n FROM joined", rows)
         node.expect("SELECT SUM(cents) AS n FROM summed", sum(n % 9973 for n in range(rows)))
