@@ -160,7 +160,7 @@ class WholeRows(Comparison):
         ours().execute("INSERT INTO expr_own (other) VALUES (1)")
         for sql, rows in [
             ("SELECT record FROM expr_own WHERE record > 1", [("5",)]),
-            ("SELECT count(record), sum(record), count(*) FILTER (WHERE record IS NULL) FROM expr_own", [(1, 5, 1)]),
-            ("SELECT record, count(*) FROM expr_own GROUP BY 1 ORDER BY 1", [("5", 1), (None, 1)]),
+            ("SELECT count(record), sum(record), count(*) FILTER (WHERE record IS NULL) FROM expr_own", [(2, 5, 0)]),
+            ("SELECT record, count(*) FROM expr_own GROUP BY 1 ORDER BY record::text", [("5", 1), ('{"other": 1}', 1)]),
         ]:
             self.assertEqual(ours().execute(sql), rows, sql)

@@ -1,7 +1,7 @@
 //! Binds the name `record`, under which a PostgreSQL session shows `*` of an undeclared stream.
 //!
-//! A field of that name wins in the rows that have it. In a definition, and in strict mode on other ports, the name
-//! means the row only as an operand that is read as JSON.
+//! A field of that name wins in the rows that have it. The name means only that field wherever a whole row would be of
+//! no use, so `record = 1` and `SUM(record)` keep their meaning.
 
 use super::call::name_of;
 use super::json_operands::without_parentheses;
@@ -14,7 +14,9 @@ use sqlparser::ast::{BinaryOperator as Op, DataType, Expr};
 pub(super) fn reads_json(expr: &Expr, outer: Option<bool>) -> Option<bool> {
     Some(match expr {
         Expr::Identifier(_) | Expr::CompoundIdentifier(_) | Expr::Nested(_) => return outer,
-        Expr::Subquery(_) => return None,
+        // These take any value, as a select list does.
+        Expr::Subquery(_) | Expr::IsNull(_) | Expr::IsNotNull(_) => return None,
+        Expr::Function(call) if name_of(call) == "COUNT" => return None,
         Expr::BinaryOp { op, .. } => {
             matches!(
                 op,
@@ -55,8 +57,11 @@ impl Binder<'_> {
     pub(super) fn means_whole_row(&self, field: &str) -> bool {
         // A definition is bound again without its session.
         let is_shown = self.rules.session.column_labels && !self.is_definition;
-        let is_read_as_json =
-            self.rules.strict && self.reads_json == Some(true) && !self.scope.groups_by_record;
-        field == WHOLE_ROW && self.levels > 0 && (is_shown || is_read_as_json) && self.corrects()
+        let is_whole_row = match self.reads_json {
+            _ if self.scope.groups_by_record => is_shown,
+            Some(reads_json) => reads_json && (is_shown || self.rules.strict),
+            None => is_shown,
+        };
+        field == WHOLE_ROW && self.levels > 0 && is_whole_row && self.corrects()
     }
 }
