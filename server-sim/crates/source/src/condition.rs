@@ -10,6 +10,8 @@ pub enum Condition {
     InSync,
     /// It waits for its snapshot.
     Copying,
+    /// The source has to read more of the log to know whether copies are right.
+    CatchingUp,
     /// Its changes are captured, but copies have wrong rows.
     Stale,
     /// Its changes are not captured.

@@ -278,7 +278,7 @@ impl Emitter {
             return Ok(());
         }
         self.conditions.insert(stream.clone(), (condition, reason.to_owned()));
-        if !reason.is_empty() && condition != Condition::Copying {
+        if !reason.is_empty() && ![Condition::Copying, Condition::CatchingUp].contains(&condition) {
             output::log("WARN", reason)?;
         }
         let table = json!({"stream_descriptor": stream, "state": condition, "reason": reason});

@@ -12,6 +12,7 @@ use super::{
     relation::Decoder,
     shape::Shape,
     table::Table,
+    tally::{FLUSH_DELAY, Tally},
 };
 use crate::{catalog::StreamName, condition::Condition, lineage::Lineage, parts::Bookmark};
 use hstream_airbyte::{
@@ -26,8 +27,7 @@ const MAX_CHANGES: usize = 8;
 /// The pause after a failed snapshot doubles between these bounds.
 const FIRST_RETRY: Duration = Duration::from_secs(1);
 const LAST_RETRY: Duration = Duration::from_secs(300);
-/// PostgreSQL flushes an asynchronous commit within three times `wal_writer_delay`, which is 200 ms by default.
-const FLUSH_DELAY: Duration = Duration::from_secs(1);
+const COMPARING: &str = "the source is comparing the rows of a new partition or a reload with its log";
 
 pub struct Captured {
     pub stream: StreamName,
@@ -107,12 +107,19 @@ impl Captured {
             )?;
         } else if let Some(before) = before {
             if self.progress.since.is_some() {
-                let Drift { changes, truncated_by } =
-                    Drift::of(&before, &self.table, &mut self.progress.lineage, &mut context.lookup)?;
+                let is_listed = context.publication.entry(&self.table).is_some();
+                let lineage = &mut self.progress.lineage;
+                let Drift { changes, truncated_by, tally } =
+                    Drift::of(&before, &self.table, is_listed, lineage, &mut context.lookup)?;
                 if truncated_by.is_some() && truncated_by != self.truncated_by {
                     self.progress.awaited_truncation = truncated_by;
                 }
                 self.mark_stale(changes, context)?;
+                if let Some(tally) = tally.filter(|_| self.progress.changes.is_empty()) {
+                    self.progress.tallies.push(tally);
+                    context.has_unsaved_progress = true;
+                    self.report(context)?;
+                }
             }
             self.progress.added_columns.extend(before.last_column + 1..=self.table.last_column);
             let former = before.columns.into_iter().map(|column| (column.id, column.name));
@@ -147,12 +154,17 @@ impl Captured {
                 self.progress.changes.push(change);
             }
         }
+        self.progress.tallies.clear();
         context.has_unsaved_progress = true;
         self.report(context)
     }
 
-    /// Reports a partition that the log names and the catalog lacks. It may have existed only between two reviews.
+    /// Notes a leaf that the log names, and reports it if the catalog lacks it. It may have existed only between two
+    /// reviews.
     pub fn check_partition(&mut self, oid: u32, name: &str, context: &mut Context<'_>) -> Result<()> {
+        for tally in &mut self.progress.tallies {
+            tally.note_leaf(oid, &self.table, context.lookup.client()?)?;
+        }
         if !self.progress.changes.is_empty() || self.table.parts.iter().any(|part| part.oid == oid) {
             return Ok(());
         }
@@ -201,6 +213,7 @@ impl Captured {
     pub fn unfollow(&mut self) {
         (self.progress.since, self.progress.unfinished, self.follows_from) = (None, None, None);
         self.progress.lineage = Lineage::default();
+        self.progress.tallies.clear();
     }
 
     /// Returns the place at which an unfinished snapshot continues.
@@ -222,6 +235,8 @@ impl Captured {
             (Condition::Stale, vec![context.config.policy.stale_reason(&self.progress.changes.join("; "))])
         } else if self.progress.is_inherited {
             return Ok(());
+        } else if self.is_in_doubt() {
+            (Condition::CatchingUp, vec![COMPARING.to_owned()])
         } else {
             (Condition::InSync, Vec::new())
         };
@@ -237,6 +252,58 @@ impl Captured {
     pub fn note_truncation(&mut self, transaction: u32) {
         self.truncated_by = Some(transaction);
         self.progress.awaited_truncation.take_if(|awaited| *awaited == transaction);
+        for tally in &mut self.progress.tallies {
+            tally.note_truncation(transaction);
+        }
+    }
+
+    fn is_in_doubt(&self) -> bool {
+        self.progress.tallies.iter().any(Tally::is_in_doubt)
+    }
+
+    /// Adds a row to the tallies. See [`Tally::note_row`].
+    pub fn note_row(
+        &mut self,
+        transaction: u32,
+        sign: i64,
+        key: &[&[u8]],
+        context: &mut Context<'_>,
+    ) -> Result<()> {
+        let was_in_doubt = self.is_in_doubt();
+        for tally in &mut self.progress.tallies {
+            tally.note_row(transaction, sign, key, &self.table, context.lookup.client()?)?;
+        }
+        if !was_in_doubt && self.is_in_doubt() {
+            self.report(context)?;
+        }
+        Ok(())
+    }
+
+    /// Makes the tallies fit to be saved.
+    pub fn assign_keys(&mut self, context: &mut Context<'_>) -> Result<()> {
+        for tally in self.progress.tallies.iter_mut().filter(|tally| tally.has_keys()) {
+            tally.assign_keys(&self.table, context.lookup.client()?)?;
+        }
+        Ok(())
+    }
+
+    /// Ends the oldest tally if the log has passed it at `position`.
+    pub fn conclude_tally(&mut self, position: Lsn, context: &mut Context<'_>) -> Result<()> {
+        // A missing truncation is the better reason, and the table has settled only after that is known.
+        let is_due = self.progress.awaited_truncation.is_none()
+            && self.progress.tallies.first().is_some_and(|tally| tally.is_reached(position));
+        if !is_due {
+            return Ok(());
+        }
+        self.assign_keys(context)?;
+        let Some(differences) = self.progress.tallies.first().and_then(|tally| tally.differences(position))
+        else {
+            return Ok(());
+        };
+        self.progress.tallies.remove(0);
+        context.has_unsaved_progress = true;
+        self.mark_stale(differences, context)?;
+        self.report(context)
     }
 
     /// Returns whether the log has just passed all known migrations. With asynchronous commits, changes with the old
@@ -256,7 +323,12 @@ impl Captured {
         // The next change must have the declared columns.
         self.decoder.take_if(|_| context.config.policy.follows_in_place);
         if self.progress.awaited_truncation.take().is_some() {
-            let change = format!("the partitions of {} were truncated or rewritten", self.table.sql_name);
+            let name = &self.table.sql_name;
+            let change = if self.table.is_partitioned() {
+                format!("the partitions of {name} were truncated or rewritten")
+            } else {
+                format!("the table {name} was rewritten, and may have been unlogged meanwhile")
+            };
             self.mark_stale(vec![change], context)?;
         }
         self.declare(context)

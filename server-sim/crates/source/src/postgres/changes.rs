@@ -140,6 +140,12 @@ impl Changes {
             let logged = self.relations.get(&oid).map_or(&[][..], Vec::as_slice);
             captured.decoder = Decoder::declare(captured, logged, open.id, context)?;
         }
+        if !captured.progress.tallies.is_empty()
+            && let Some((sign, key)) =
+                captured.decoder.as_ref().and_then(|decoder| change.counted_row(decoder))
+        {
+            captured.note_row(open.id, sign, &key, context)?;
+        }
         match &captured.decoder {
             Some(decoder) if change.is_identified(decoder) => {
                 let is_complete = change.emit(captured, decoder, open.id, self.ordinal, context)?;
@@ -165,6 +171,22 @@ impl<'a> Change<'a> {
             Cell::Unchanged if matches!(cell(self.old, place), Cell::Text(_)) => cell(self.old, place),
             cell => cell,
         }
+    }
+
+    /// Returns 1 for an insertion and -1 for a deletion, with the row's key. A row that moves to another partition
+    /// arrives as one of each.
+    fn counted_row(self, Decoder { layout, places, .. }: &Decoder) -> Option<(i64, Vec<&'a [u8]>)> {
+        let (sign, row) = match (self.operation)(0) {
+            Operation::Insert(_) => (1, self.new),
+            Operation::Delete(_) => (-1, self.old),
+            _ => return None,
+        };
+        let text = |&index: &usize| match cell(row, places[index]) {
+            Cell::Text(text) => Some(text),
+            _ => None,
+        };
+        let key = layout.key.iter().map(text).collect::<Option<_>>()?;
+        Some((sign, key))
     }
 
     fn is_identified(self, Decoder { layout, places, width, .. }: &Decoder) -> bool {

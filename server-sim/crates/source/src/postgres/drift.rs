@@ -6,6 +6,7 @@ use super::{
     probe::Probe,
     shape::{ColumnShape, LeafShape, Shape},
     table::{Column, Part, Table},
+    tally::Tally,
 };
 use crate::lineage::Lineage;
 use hstream_airbyte::failure::Result;
@@ -17,6 +18,8 @@ pub struct Drift {
     pub changes: Vec<String>,
     /// A transaction that has emptied all partitions. The log has that only if the statement named their table.
     pub truncated_by: Option<u32>,
+    /// The count of the new and the emptied leaves, which the log must account for.
+    pub tally: Option<Tally>,
 }
 
 struct Comparison<'a, 'b> {
@@ -25,6 +28,10 @@ struct Comparison<'a, 'b> {
     lineage: &'a mut Lineage,
     lookup: &'a mut Lookup<'b>,
     probe: Probe<'a>,
+    /// Whether rows can enter or leave it without a trace in the log. See [`Drift::of`].
+    can_bypass_log: bool,
+    /// The partitions that the table did not have before.
+    added: Vec<&'a Part>,
     /// The leaves that have a new file.
     moved: Vec<&'a Part>,
     /// Those of them that have none of their earlier rows.
@@ -35,9 +42,12 @@ struct Comparison<'a, 'b> {
 impl Drift {
     /// It asks the database nothing if the table is unchanged. The migrations that copies follow in place go to
     /// `lineage`.
+    ///
+    /// PostgreSQL refuses `SET UNLOGGED` for a table that `is_listed` in a publication, but not for its partitions.
     pub fn of(
         before: &Shape,
         table: &Table,
+        is_listed: bool,
         lineage: &mut Lineage,
         lookup: &mut Lookup<'_>,
     ) -> Result<Drift> {
@@ -49,6 +59,8 @@ impl Drift {
             lineage,
             lookup,
             probe,
+            can_bypass_log: table.is_partitioned() || !is_listed,
+            added: Vec::new(),
             moved: Vec::new(),
             renewed: Vec::new(),
             drift,
@@ -59,8 +71,11 @@ impl Drift {
         let obstacle =
             comparison.lineage.obstacle(table.captured_columns().map(|column| (column.id, &*column.name)));
         comparison.drift.changes.extend(obstacle.map(|cause| format!("in {}, {cause}", table.sql_name)));
-        if table.is_partitioned() && comparison.drift.changes.is_empty() {
+        if comparison.can_bypass_log && comparison.drift.changes.is_empty() {
             comparison.find_truncations()?;
+        }
+        if comparison.drift.changes.is_empty() {
+            comparison.count_rows()?;
         }
         Ok(comparison.drift)
     }
@@ -76,10 +91,12 @@ impl Comparison<'_, '_> {
                     self.note_partition(&part.sql_name, "was detached and attached again");
                 }
                 (Some(leaf), _) if leaf.file != part.file => self.moved.push(part),
-                (None, Some(by))
-                    if !self.probe.is_written_after_attachment(self.lookup.client()?, part, by)? =>
-                {
-                    self.note_partition(&part.sql_name, "was attached with its rows");
+                (None, Some(by)) => {
+                    let client = self.lookup.client()?;
+                    if !self.probe.is_empty(client, part)? && self.probe.has_row_before(client, part, by)? {
+                        self.note_partition(&part.sql_name, "was attached with its rows");
+                    }
+                    self.added.push(part);
                 }
                 _ => {}
             }
@@ -87,7 +104,7 @@ impl Comparison<'_, '_> {
         known.values().for_each(|leaf| self.note_partition(&leaf.name, "was dropped or detached"));
         let is_altered =
             |old: &ColumnShape| self.table.column(old.id).is_some_and(|new| new.version() != old.version);
-        if self.table.is_partitioned() || self.before.columns.iter().any(is_altered) {
+        if self.can_bypass_log || self.before.columns.iter().any(is_altered) {
             for part in &self.moved {
                 if !self.probe.has_row_before(self.lookup.client()?, part, self.before.horizon)? {
                     self.renewed.push(part);
@@ -184,6 +201,31 @@ impl Comparison<'_, '_> {
             self.drift.truncated_by = Some(first.altered_by);
         } else {
             emptied.iter().for_each(|part| self.note_partition(&part.sql_name, "was truncated or rewritten"));
+        }
+        Ok(())
+    }
+
+    /// Counts the rows of the new partitions, and of a table that was emptied.
+    fn count_rows(&mut self) -> Result<()> {
+        let mut leaves = self.added.clone();
+        if self.drift.truncated_by.is_some() {
+            leaves.extend(&self.renewed);
+        }
+        let Some(first) = leaves.first() else { return Ok(()) };
+        let Some(tally) = Tally::take(self.table, &leaves, &self.probe, self.lookup.client()?)? else {
+            let leaf = self.table.describe_leaf(first);
+            self.drift
+                .changes
+                .push(format!("{leaf} is new or was reloaded, and its rows could not be counted in time"));
+            return Ok(());
+        };
+        // The first file of a relation has its id. A rewrite can change values without changing the number of rows.
+        let rewritten = self.added.iter().find(|part| part.file != part.oid && tally.has_rows(part.oid));
+        match rewritten.copied() {
+            Some(part) => {
+                self.note_partition(&part.sql_name, "is new, and was truncated, rewritten or unlogged")
+            }
+            None => self.drift.tally = Some(tally),
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 //!
 //! `start` checks the database, sets up the publication and the slot, and takes the first snapshots. `log` then follows
 //! the slot, while `feedback`, `watch` and the `preparation` of a later snapshot run on their own threads. `roster` has
-//! the tables, and `drift` finds the migrations that leave their copies wrong.
+//! the tables. `drift` finds the migrations that leave their copies wrong, and `tally` the rows that bypass the log.
 
 mod captured;
 mod changes;
@@ -39,6 +39,7 @@ mod start;
 mod status;
 mod survey;
 mod table;
+mod tally;
 mod value;
 mod watch;
 mod wire;

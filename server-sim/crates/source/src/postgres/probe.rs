@@ -39,38 +39,11 @@ impl<'a> Probe<'a> {
 
     /// Returns whether all rows with a value in the column were written after its last alteration.
     pub fn is_written_after_column(&self, client: &mut Client, part: &Part, column: &Column) -> Result<bool> {
-        let has_value = format!("num_nonnulls({}) > 0", escape_identifier(&column.name));
-        self.is_written_after(client, part, column.altered_by, &has_value)
-    }
-
-    /// Returns whether all rows were written after `transaction` attached the partition, also by its later statements.
-    ///
-    /// `cmin` numbers the statements, but an attempt to delete the row overwrites it.
-    pub fn is_written_after_attachment(
-        &self,
-        client: &mut Client,
-        part: &Part,
-        transaction: u32,
-    ) -> Result<bool> {
-        let may_be_earlier = format!(
-            "(xmin = '{transaction}' AND xmax = '0' AND cmin::text::int8 > (
-                SELECT max(i.cmin::text::int8) FROM pg_inherits i
-                WHERE i.xmin = '{transaction}' AND i.inhrelid IN (SELECT pg_partition_ancestors({}::oid))
-             )) IS NOT TRUE",
-            part.oid
+        let condition = format!(
+            "age(xmin) NOT BETWEEN 0 AND age('{}'::xid) - 1 AND num_nonnulls({}) > 0",
+            column.altered_by,
+            escape_identifier(&column.name)
         );
-        self.is_written_after(client, part, transaction, &may_be_earlier)
-    }
-
-    /// Only the rows that pass `filter` count.
-    fn is_written_after(
-        &self,
-        client: &mut Client,
-        part: &Part,
-        transaction: u32,
-        filter: &str,
-    ) -> Result<bool> {
-        let condition = format!("age(xmin) NOT BETWEEN 0 AND age('{transaction}'::xid) - 1 AND {filter}");
         Ok(self.is_empty(client, part)?
             || self.holds(client, &format!("NOT {}", self.exists(part, &condition)))?)
     }
@@ -90,25 +63,43 @@ impl<'a> Probe<'a> {
         self.holds(client, &condition)
     }
 
-    fn exists(&self, part: &Part, condition: &str) -> String {
+    /// Returns the clauses `FROM` and `WHERE` for the rows of a leaf.
+    pub fn rows_of(&self, part: &Part) -> String {
         let source =
             if part.may_select { format!("ONLY {}", part.sql_name) } else { self.table.row_source() };
-        format!("EXISTS (SELECT FROM {source} WHERE tableoid = {} AND {condition})", part.oid)
+        format!("FROM {source} WHERE tableoid = {}", part.oid)
+    }
+
+    /// Like [`ask`], within the time that is left.
+    pub fn ask(&self, client: &mut Client, select: &str) -> Result<Option<String>> {
+        let left = self.deadline.saturating_duration_since(Instant::now());
+        ask(client, self.table, select, left.min(self.limit))
+    }
+
+    fn exists(&self, part: &Part, condition: &str) -> String {
+        format!("EXISTS (SELECT {} AND {condition})", self.rows_of(part))
     }
 
     fn holds(&self, client: &mut Client, condition: &str) -> Result<bool> {
-        let millis = self.deadline.saturating_duration_since(Instant::now()).min(self.limit).as_millis();
-        if millis == 0 {
-            return Ok(false);
-        }
-        let is_true = |message: &SimpleQueryMessage| matches!(message, SimpleQueryMessage::Row(row) if matches!(row.try_get(0), Ok(Some("t"))));
-        match client.simple_query(&format!("SET LOCAL statement_timeout = {millis}; SELECT {condition}")) {
-            // The class 57P ends the session.
-            Err(error) if error.code().is_some_and(|state| !state.code().starts_with("57P")) => Ok(false),
-            answer => Ok(answer
-                .reason(&format!("examine the rows of {}", self.table.sql_name))?
-                .iter()
-                .any(is_true)),
-        }
+        let answer = self.ask(client, &format!("SELECT {condition}"))?;
+        Ok(answer.is_some_and(|text| text == "t"))
     }
+}
+
+/// Returns the only value of a query about `table`, or `None` if PostgreSQL refuses it or needs more than `limit`.
+pub fn ask(client: &mut Client, table: &Table, select: &str, limit: Duration) -> Result<Option<String>> {
+    let millis = limit.as_millis();
+    if millis == 0 {
+        return Ok(None);
+    }
+    let messages = match client.simple_query(&format!("SET LOCAL statement_timeout = {millis}; {select}")) {
+        // The class 57P ends the session.
+        Err(error) if error.code().is_some_and(|state| !state.code().starts_with("57P")) => return Ok(None),
+        answer => answer.reason(&format!("examine the rows of {}", table.sql_name))?,
+    };
+    let value = |message: &SimpleQueryMessage| match message {
+        SimpleQueryMessage::Row(row) => row.try_get(0).ok().flatten().map(str::to_owned),
+        _ => None,
+    };
+    Ok(messages.iter().find_map(value))
 }

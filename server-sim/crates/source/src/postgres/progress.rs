@@ -1,6 +1,6 @@
 //! The saved state: a position in the log, and the snapshot of each table.
 
-use super::{publication::Publication, shape::Shape, table::Table};
+use super::{publication::Publication, shape::Shape, table::Table, tally::Tally};
 use crate::{catalog::StreamName, lineage::Lineage, parts::Bookmark, state::State};
 use hstream_airbyte::failure::{Failure, Result};
 use pg_walstream::Lsn;
@@ -58,6 +58,9 @@ pub struct TableProgress {
     /// A transaction that has emptied all partitions, until the log shows its `TRUNCATE`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub awaited_truncation: Option<u32>,
+    /// The counts of rows that the log has not reached yet.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tallies: Vec<Tally>,
     /// The columns that have had a value without an exact JSON form, in the snapshot or since.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub inexact_columns: Vec<String>,

@@ -63,7 +63,10 @@ impl Roster {
     }
 
     /// Emits the state.
-    pub fn save(&self, position: &Position, context: &mut Context<'_>) -> Result<()> {
+    pub fn save(&mut self, position: &Position, context: &mut Context<'_>) -> Result<()> {
+        for captured in &mut self.tables {
+            captured.assign_keys(context)?;
+        }
         let active = self.tables.iter().map(|captured| (&captured.stream, &captured.progress));
         let streams =
             active.chain(&self.inactive).map(|(name, table)| (name.clone(), json!(table))).collect();
@@ -175,6 +178,7 @@ impl Roster {
             if captured.can_settle(position, context) {
                 captured.settle(context)?;
             }
+            captured.conclude_tally(position, context)?;
         }
         Ok(())
     }

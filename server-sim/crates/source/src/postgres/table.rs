@@ -270,6 +270,15 @@ impl Table {
         self.parts.iter().skip(self.is_partitioned().into())
     }
 
+    /// Names one of [`Table::leaves`] in a message.
+    pub fn describe_leaf(&self, leaf: &Part) -> String {
+        if self.is_partitioned() {
+            format!("the partition {} of {}", leaf.sql_name, self.sql_name)
+        } else {
+            format!("the table {}", self.sql_name)
+        }
+    }
+
     /// Returns why this relation cannot be published at all.
     pub fn unsuitability(&self) -> Option<String> {
         let kind = match self.kind {

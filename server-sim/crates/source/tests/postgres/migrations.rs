@@ -11,6 +11,8 @@ const PLAIN: &str = "
 const PARTED: &str = "
     CREATE TABLE $ (id int PRIMARY KEY, n int) PARTITION BY LIST (id); CREATE TABLE $_1 PARTITION OF $ FOR VALUES IN (1);
     CREATE TABLE $_2 PARTITION OF $ FOR VALUES IN (2); INSERT INTO $ VALUES (1, 1), (2, 2)";
+const HASHED: &str =
+    r#"CREATE TABLE $ ("Name" text, day date, PRIMARY KEY ("Name", day)) PARTITION BY HASH (day, "Name")"#;
 
 /// Captures a table for each case, and runs each statement of its migration while the source is stopped.
 fn migrated(database: &Database, cases: &[(&str, &str)]) -> Connector {
@@ -65,6 +67,34 @@ fn a_table_is_stale_until_a_snapshot_repairs_it() {
             "CREATE TABLE $_3 (LIKE $); INSERT INTO $_3 VALUES (3); ALTER TABLE $ ATTACH PARTITION $_3 DEFAULT",
             "$_3",
         ),
+        (
+            PARTED,
+            "BEGIN; CREATE TABLE $_3 (LIKE $); SAVEPOINT s; INSERT INTO $_3 VALUES (3), (4); RELEASE s;
+             ALTER TABLE $ ATTACH PARTITION $_3 DEFAULT; INSERT INTO $ VALUES (5); COMMIT",
+            "public.$_3 of public.$ had 3 rows, but the log accounts for 1",
+        ),
+        (
+            PARTED,
+            "CREATE UNLOGGED TABLE $_3 PARTITION OF $ DEFAULT; INSERT INTO $ VALUES (3); ALTER TABLE $_3 SET LOGGED",
+            "public.$_3 of public.$ is new, and was",
+        ),
+        (
+            PARTED,
+            "CREATE TABLE $_3 PARTITION OF $ DEFAULT; INSERT INTO $ VALUES (3); TRUNCATE $_3",
+            "public.$_3 of public.$ had 0 rows, but the log accounts for 1",
+        ),
+        (
+            PARTED,
+            "BEGIN; CREATE TABLE $_3 PARTITION OF $ DEFAULT; INSERT INTO $ VALUES (3), (4); TRUNCATE $_3;
+             INSERT INTO $ VALUES (3); COMMIT",
+            "public.$_3 of public.$ had 1 rows, but the log accounts for 3",
+        ),
+        (
+            PARTED,
+            "BEGIN; TRUNCATE $; ALTER TABLE $_1 SET UNLOGGED; INSERT INTO $ VALUES (1), (2);
+             ALTER TABLE $_1 SET LOGGED; COMMIT",
+            "public.$_1 of public.$ had 1 rows, but the log accounts for 0",
+        ),
     ];
     let database = Database::new("");
     let mut connector = migrated(&database, &cases.map(|(creation, migration, _)| (creation, migration)));
@@ -94,6 +124,8 @@ fn harmless_statements_raise_no_alarm() {
     let server = super::database::server(&[]);
     let database = Database::on(&server, "");
     let unused = format!("{PARTED}; CREATE TABLE $_3 PARTITION OF $ DEFAULT");
+    let with_default =
+        format!("{PARTED}; CREATE TABLE $_0 PARTITION OF $ DEFAULT; INSERT INTO $ VALUES (3), (4)");
     let cases = [
         (
             PLAIN,
@@ -107,6 +139,18 @@ fn harmless_statements_raise_no_alarm() {
         ),
         (PLAIN, "TRUNCATE $; INSERT INTO $ VALUES (3)"),
         (PARTED, "CREATE TABLE $_3 PARTITION OF $ DEFAULT; INSERT INTO $ VALUES (3, 3)"),
+        (
+            PARTED,
+            "CREATE TABLE $_3 (LIKE $); ALTER TABLE $ ATTACH PARTITION $_3 DEFAULT; DELETE FROM $ WHERE id = 1;
+             INSERT INTO $ SELECT generate_series(3, 20000); UPDATE $ SET id = 1 WHERE id = 3; DELETE FROM $ WHERE id = 4",
+        ),
+        (
+            &with_default,
+            "BEGIN; CREATE TEMP TABLE $_moved AS TABLE $_0; DELETE FROM $_0; CREATE TABLE $_3 PARTITION OF $ FOR VALUES IN (3);
+             SAVEPOINT s; INSERT INTO $ TABLE $_moved; COMMIT",
+        ),
+        (PARTED, "CREATE UNLOGGED TABLE $_3 PARTITION OF $ DEFAULT; ALTER TABLE $_3 SET LOGGED"),
+        (HASHED, r"CREATE TABLE $_1 PARTITION OF $ FOR VALUES WITH (MODULUS 1, REMAINDER 0); INSERT INTO $ VALUES ('it''s \', now())"),
         (PARTED, "TRUNCATE $; INSERT INTO $ VALUES (1, 5); TRUNCATE $; INSERT INTO $ VALUES (2, 5)"),
         (if database.version() >= 14 { &unused } else { PARTED }, "VACUUM FULL $"),
     ];
@@ -115,8 +159,77 @@ fn harmless_statements_raise_no_alarm() {
     run.state();
     database.await_saved(&mut run);
     for name in (0..cases.len()).map(|case| format!("t{case}")) {
+        run.until(&name, |store| store.condition(&name).0 != "catching_up");
         assert_eq!(run.store.condition(&name), ("in_sync", ""));
         database.await_equal(&mut run, &name);
+    }
+}
+
+#[test]
+fn partitions_that_are_added_under_writes_raise_no_alarm() {
+    let database = Database::new(
+        "CREATE TABLE events (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE SEQUENCE ids;
+         CREATE TABLE events_0 PARTITION OF events FOR VALUES FROM (0) TO (100)",
+    );
+    let mut connector = database.connector("events");
+    let mut run = connector.start();
+    run.until_condition("events", "in_sync");
+    database.run("SET synchronous_commit = off");
+    for first in (100..1000).step_by(100) {
+        let end = first + 100;
+        database.run(&format!(
+            "CREATE TABLE events_{first} PARTITION OF events FOR VALUES FROM ({first}) TO ({end})"
+        ));
+        for id in first..end {
+            database
+                .run(&format!("INSERT INTO events VALUES ({id}); DELETE FROM events WHERE id = {id} / 2"));
+            if id % 25 == 0 {
+                run.poll();
+            }
+        }
+        // The next run continues the comparisons of this one.
+        if first == 500 {
+            run.state();
+            drop(run);
+            run = connector.start();
+        }
+    }
+    database.await_equal(&mut run, "events");
+    database.await_saved(&mut run);
+    run.until("the comparisons", |store| store.condition("events").0 != "catching_up");
+    assert_eq!(run.store.condition("events"), ("in_sync", ""));
+}
+
+#[test]
+fn a_table_that_a_publication_does_not_list_is_stale_after_an_unlogged_load() {
+    let cases = [
+        ("ALTER TABLE $ SET UNLOGGED; INSERT INTO $ VALUES (3); ALTER TABLE $ SET LOGGED", "stale"),
+        (
+            "TRUNCATE $; ALTER TABLE $ SET UNLOGGED; INSERT INTO $ VALUES (3); ALTER TABLE $ SET LOGGED",
+            "stale",
+        ),
+        ("INSERT INTO $ VALUES (3); TRUNCATE $; INSERT INTO $ VALUES (4), (5)", "in_sync"),
+        ("CLUSTER $ USING $_pkey", "in_sync"),
+    ];
+    let server = super::database::server(&[]);
+    let database = Database::on(&server, "CREATE PUBLICATION everything FOR ALL TABLES");
+    let names = Vec::from_iter((0..cases.len()).map(|case| format!("t{case}")));
+    for name in &names {
+        database.run(&PLAIN.replace('$', name));
+    }
+    let mut connector = database.connector(&names.join(","));
+    connector.config["publication"] = json!("everything");
+    let mut run = connector.start();
+    database.await_saved(&mut run);
+    for (name, (load, _)) in names.iter().zip(cases) {
+        database.run(&load.replace('$', name));
+    }
+    run.until_condition("t0", "stale");
+    run.until_condition("t1", "stale");
+    database.await_saved(&mut run);
+    for (name, (load, expected)) in names.iter().zip(cases) {
+        run.until(load, |store| store.condition(name).0 != "catching_up");
+        assert_eq!(run.store.condition(name).0, expected, "{load}");
     }
 }
 
