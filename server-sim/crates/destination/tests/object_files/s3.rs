@@ -178,6 +178,30 @@ mod extended {
 
     #[test]
     #[ignore = "needs MinIO; run by make test-all"]
+    fn an_aborted_upload_is_written_again_unless_a_kill_leaves_a_doubt() {
+        for is_killed in [false, true] {
+            let minio = Minio::start(false);
+            // The response that confirms the decision of the commit.
+            let mut run = HeldRun::at(15, &minio);
+            let manifest: Value = serde_json::from_slice(&minio.get(&minio.keys(&run.path)[0])).unwrap();
+            let file = &manifest["commit"]["files"][0];
+            let target = file["target"].as_str().unwrap();
+            minio.abort(&format!("{}/{target}", run.path), file["upload"].as_str().unwrap());
+            if is_killed {
+                run.kill();
+                let outcome = run.setup.write_all(&numbers_catalog(), &numbers(0..20));
+                let warning =
+                    outcome.messages.iter().find(|one| one["log"]["hstream"]["warning"] == "missing file");
+                assert!(warning.unwrap()["log"]["message"].as_str().unwrap().contains(target));
+            } else {
+                assert_eq!(run.finish(true), 0);
+                run.verify_next_run(0);
+            }
+        }
+    }
+
+    #[test]
+    #[ignore = "needs MinIO; run by make test-all"]
     fn random_kills_neither_duplicate_nor_lose_parquet_records() {
         let minio = Minio::start(false);
         let setup = sink(&minio, json!({"path": "a b/ü+%", "file_size": "2KB"}));

@@ -24,13 +24,11 @@ use hstream_airbyte::{
     output,
 };
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeSet, path::PathBuf};
+use std::{collections::BTreeSet, path::PathBuf, time::Duration};
 
 const FORMAT: u32 = 1;
 /// Attempts to take over while an earlier run is still committing.
 const TAKEOVER_ATTEMPTS: usize = 10;
-/// A missing upload of a younger commit was completed, because S3 and MinIO expire uploads after a day at the earliest.
-const UPLOAD_LIFETIME_MS: i64 = 12 * 3600 * 1000;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 struct Manifest {
@@ -88,6 +86,13 @@ enum Phase {
     Withdrawn,
 }
 
+/// Says whether a decided commit may have been published before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    First,
+    AfterTakeover,
+}
+
 pub struct Committer {
     storage: Box<dyn Storage>,
     manifest: Manifest,
@@ -105,7 +110,7 @@ impl Committer {
                 this.storage.load()?.map_or_else(|| Ok(Manifest::default()), |text| parse(&text))?;
             this.manifest.start(generation)?;
             if this.try_save()? {
-                this.settle()?;
+                this.settle(Attempt::AfterTakeover)?;
                 // A later run may have taken over by now, so its files must stay.
                 let epoch =
                     |name: &str| name.split_once('-').and_then(|(epoch, _)| epoch.parse::<u64>().ok());
@@ -155,10 +160,10 @@ impl Committer {
         }
         self.manifest.commit = Some(Commit { phase: Phase::Decided, files, shards: positions.clone() });
         self.save()?;
-        self.settle()?;
+        self.settle(Attempt::First)?;
         if self.positions() != positions {
             return Err(Failure::transient(
-                "an upload is damaged; the next attempt writes its records again",
+                "an unpublished file is damaged or gone; the next attempt writes its records again",
             ));
         }
         Ok(())
@@ -174,10 +179,10 @@ impl Committer {
     }
 
     /// Brings the manifest's commit to its end.
-    fn settle(&mut self) -> Result<()> {
+    fn settle(&mut self, attempt: Attempt) -> Result<()> {
         while let Some(commit) = self.manifest.commit.take() {
             match commit.phase {
-                Phase::Decided => self.publish(commit)?,
+                Phase::Decided => self.publish(commit, attempt)?,
                 phase => self.storage.discard(&commit.files, phase == Phase::Withdrawn)?,
             }
             self.save()?;
@@ -186,22 +191,33 @@ impl Committer {
     }
 
     /// Publishes a decided commit, and updates the manifest in memory.
-    fn publish(&mut self, Commit { files, shards, .. }: Commit) -> Result<()> {
+    fn publish(&mut self, Commit { files, shards, .. }: Commit, attempt: Attempt) -> Result<()> {
         let results = self.storage.publish(&files)?;
-        let may_have_expired = now_ms().saturating_sub(self.manifest.time_ms) > UPLOAD_LIFETIME_MS;
+        let age_ms = now_ms().saturating_sub(self.manifest.time_ms);
+        let may_have_expired =
+            Duration::from_millis(age_ms.try_into().unwrap_or(0)) > self.storage.staged_lifetime();
         let mut lost = Vec::new();
         let mut folders = BTreeSet::new();
         for (file, result) in files.into_iter().zip(results) {
-            if result == Publication::Damaged || (result == Publication::Missing && may_have_expired) {
-                let target = &file.target;
-                output::log(
-                    "WARN",
-                    &format!("the upload of {target} is damaged or gone; its records are written again"),
-                )?;
+            let target = &file.target;
+            let is_lost = match result {
+                Publication::Done => false,
+                Publication::Damaged => true,
+                Publication::Absent if attempt == Attempt::First => true,
+                Publication::Absent | Publication::Unknown => may_have_expired,
+            };
+            if is_lost {
+                let text = format!(
+                    "the unpublished file {target} is damaged or gone; its records are written again"
+                );
+                output::log("WARN", &text)?;
                 lost.push(file);
-            } else {
-                folders.insert(names::partition_of(&file.target));
+                continue;
             }
+            if result != Publication::Done {
+                warn_of_missing_file(target)?;
+            }
+            folders.insert(names::partition_of(target));
         }
         if lost.is_empty() {
             self.manifest.shards = shards;
@@ -232,6 +248,15 @@ impl Committer {
         self.named += 1;
         format!("{}-{}-{}", self.manifest.epoch, self.run, self.named)
     }
+}
+
+/// The status keeps the last of these warnings, and the log has all of them.
+fn warn_of_missing_file(target: &str) -> Result<()> {
+    let text = format!(
+        "the publication of {target} was interrupted, and the file does not exist; it counts as published and moved. \
+         If no program has taken it, its records are missing: reset the sink"
+    );
+    output::warn("missing file", &text)
 }
 
 fn parse(text: &[u8]) -> Result<Manifest> {

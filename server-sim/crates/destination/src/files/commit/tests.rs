@@ -63,11 +63,16 @@ fn run(root: &Path, step: usize, interrupt: impl Fn() -> Result<()> + 'static) -
             let mut files = Vec::new();
             for index in 0..2 {
                 let id = RecordId { shard: 1, batch, index };
-                if !positions.covers(id, 0) {
+                let is_written = positions.covers(id, 0);
+                let is_published =
+                    positions.covers_partially(id, 0, || names::partition_of(&format!("out/n={index}/")));
+                if !is_written {
                     positions.advance(id, 0);
+                }
+                if !is_written && !is_published {
                     let path = committer.spool_path();
                     fs::write(&path, (batch * 2 + index).to_string()).unwrap();
-                    files.push((path, format!("out/{index}/")));
+                    files.push((path, format!("out/n={index}/")));
                 }
             }
             if !files.is_empty() {
@@ -144,5 +149,24 @@ fn a_run_that_resumes_after_a_takeover_adds_and_removes_nothing() {
             });
             finish_and_verify(root.path(), &format!("frozen at {frozen}, successor killed at {killed}"));
         }
+    }
+}
+
+#[test]
+fn a_staged_file_that_is_removed_before_its_publication_is_written_again() {
+    // The steps before the first and the second file of the first commit are published.
+    for step in [5, 6] {
+        let root = tempfile::tempdir().unwrap();
+        let state = root.path().join("state");
+        let remove_staged_files = move || {
+            let paths = fs::read_dir(&state).unwrap().map(|file| file.unwrap().path());
+            let staged =
+                Vec::from_iter(paths.filter(|path| path.extension().is_some_and(|end| end == "tmp")));
+            assert_eq!(staged.len(), 7 - step);
+            staged.iter().for_each(|path| fs::remove_file(path).unwrap());
+            Ok(())
+        };
+        assert!(run(root.path(), step, remove_staged_files));
+        finish_and_verify(root.path(), &format!("removed at {step}"));
     }
 }

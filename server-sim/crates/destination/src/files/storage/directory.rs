@@ -133,18 +133,20 @@ impl Storage for Directory {
 
     fn publish(&self, files: &[StagedFile]) -> Result<Vec<Publication>> {
         let mut folders = BTreeSet::new();
+        let mut results = Vec::new();
         for file in files {
             let source = self.state.join(&file.spool);
             let target = self.permissions.file(&self.root.join(&file.target).to_string_lossy(), false)?;
             let folder = target.parent().unwrap_or(&self.root);
             let rename = || create_folders(folder).and_then(|()| fs::rename(&source, &target));
-            let is_published = || source.try_exists().is_ok_and(|exists| !exists);
-            if !is_published()
-                && let Err(error) = rename()
-                && !is_published()
-            {
-                return Err(file_failure("publish", &target, &error));
-            }
+            let is_missing = |path: &Path| path.try_exists().is_ok_and(|exists| !exists);
+            let renamed = if is_missing(&source) { Err(ErrorKind::NotFound.into()) } else { rename() };
+            results.push(match renamed {
+                Ok(()) => Publication::Done,
+                Err(error) if !is_missing(&source) => return Err(file_failure("publish", &target, &error)),
+                Err(_) if is_missing(&target) => Publication::Absent,
+                Err(_) => Publication::Done,
+            });
             folders.insert(folder.to_owned());
         }
         for folder in folders {
@@ -155,7 +157,7 @@ impl Storage for Directory {
                 return Err(file_failure("write to", &folder, &error));
             }
         }
-        Ok(vec![Publication::Done; files.len()])
+        Ok(results)
     }
 
     /// Has nothing to do: staged files neither expire nor need a reservation, and `sweep` removes them.

@@ -5,7 +5,7 @@ pub mod s3;
 
 use hstream_airbyte::failure::{Failure, Result};
 use serde::{Deserialize, Serialize};
-use std::{io, path::Path};
+use std::{io, path::Path, time::Duration};
 
 /// A finished file that readers cannot see yet.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,8 +25,10 @@ pub struct StagedFile {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Publication {
     Done,
-    /// Neither the staged file nor its target exists. It was published and moved, or it has expired.
-    Missing,
+    /// Neither the staged file nor its target exists, and this call has certainly not published it.
+    Absent,
+    /// The same after a request without an answer, which may have published it before a loader moved it.
+    Unknown,
     /// The staged file can no longer be published. MinIO causes this if a client disconnects during a completion.
     Damaged,
 }
@@ -44,6 +46,11 @@ pub trait Storage {
 
     /// Returns the local folder for unfinished files. It exists after the first `swap`.
     fn spool(&self) -> &Path;
+
+    /// Returns the least time after which the storage itself may remove a staged file.
+    fn staged_lifetime(&self) -> Duration {
+        Duration::MAX
+    }
 
     /// Allocates what `stage` needs. Returns whether only `discard` can free it again.
     fn reserve(&self, files: &mut [StagedFile]) -> Result<bool>;

@@ -19,7 +19,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(300);
 /// The runtime retries a failed run, so the client only bridges short faults.
-const MAX_RETRIES: usize = 5;
+pub const MAX_RETRIES: usize = 5;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone)]
@@ -115,7 +115,7 @@ impl Address {
     }
 
     /// Creates a client with static credentials that uses no proxy and follows no redirect.
-    pub fn client(&self) -> Result<AmazonS3> {
+    pub fn client(&self, max_retries: usize) -> Result<AmazonS3> {
         let tls = match self.url.scheme() {
             "https" => tls::client_config(Encryption::VerifyFull, self.ca_certificate.as_deref())?,
             _ => tls::client_config(Encryption::Disable, None)?,
@@ -144,11 +144,7 @@ impl Address {
             .with_virtual_hosted_style_request(!self.path_style)
             .with_credentials(Arc::new(StaticCredentialProvider::new(credential)))
             .with_conditional_put(S3ConditionalPut::ETagMatch)
-            .with_retry(RetryConfig {
-                max_retries: MAX_RETRIES,
-                retry_timeout: RETRY_TIMEOUT,
-                ..RetryConfig::default()
-            })
+            .with_retry(RetryConfig { max_retries, retry_timeout: RETRY_TIMEOUT, ..RetryConfig::default() })
             .with_http_connector(Connector(http))
             .build()
             .map_err(|error| Failure::system(format!("cannot set up the S3 client: {error}")))

@@ -1,6 +1,9 @@
 //! The requests to a bucket.
 
-use super::{address::Address, error};
+use super::{
+    address::{Address, MAX_RETRIES},
+    error,
+};
 use crate::files::{
     names,
     storage::{Publication, StagedFile, Storage, file_failure},
@@ -27,10 +30,14 @@ const PART_BYTES: u64 = 5 << 20;
 const CONCURRENCY: usize = 8;
 /// Time for an earlier request to finish the same upload, which looks damaged meanwhile.
 const COMPLETION_GRACE: Duration = Duration::from_secs(2);
+/// S3 and MinIO expire uploads after a day at the earliest.
+const UPLOAD_LIFETIME: Duration = Duration::from_secs(12 * 3600);
 
 pub struct Bucket {
     address: Address,
     client: AmazonS3,
+    /// It never repeats a request, so its answer describes the first attempt.
+    client_without_retries: AmazonS3,
     runtime: Runtime,
     manifest: Key,
     /// The ETag of the manifest that was last loaded or stored.
@@ -44,12 +51,21 @@ impl Bucket {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
         let runtime =
             runtime.map_err(|error| Failure::transient(format!("cannot start a thread: {error}")))?;
-        let client = address.client()?;
+        let client = address.client(MAX_RETRIES)?;
+        let client_without_retries = address.client(0)?;
         let manifest = key(address, &format!("{state}/manifest"))?;
         let spool = std::env::temp_dir().join(format!("hstream-s3-{}", names::token()));
         let created = DirBuilder::new().mode(0o700).create(&spool);
         created.map_err(|error| Failure::file(&format!("create {}", spool.display()), &error))?;
-        Ok(Bucket { address: address.clone(), client, runtime, manifest, version: None, spool })
+        Ok(Bucket {
+            address: address.clone(),
+            client,
+            client_without_retries,
+            runtime,
+            manifest,
+            version: None,
+            spool,
+        })
     }
 
     /// Makes each kind of request that a run makes, on the key of the manifest, and deletes that key again.
@@ -118,14 +134,19 @@ impl Bucket {
     async fn complete(&self, file: &StagedFile) -> Result<Publication> {
         let key = key(&self.address, &file.target)?;
         let parts = || file.parts.iter().map(|part| PartId { content_id: part.clone() }).collect();
-        let mut completed = self.client.complete_multipart(&key, &file.upload, parts()).await;
+        let mut completed = self.client_without_retries.complete_multipart(&key, &file.upload, parts()).await;
+        let is_absent = completed.as_ref().is_err_and(is_unknown_upload);
+        if !is_absent && completed.as_ref().is_err_and(|error| !is_damaged_upload(error)) {
+            completed = self.client.complete_multipart(&key, &file.upload, parts()).await;
+        }
         if completed.as_ref().is_err_and(is_damaged_upload) {
             tokio::time::sleep(COMPLETION_GRACE).await;
             completed = self.client.complete_multipart(&key, &file.upload, parts()).await;
         }
         let without_object = match completed {
             Ok(_) => return Ok(Publication::Done),
-            Err(error) if is_unknown_upload(&error) => Publication::Missing,
+            Err(_) if is_absent => Publication::Absent,
+            Err(error) if is_unknown_upload(&error) => Publication::Unknown,
             Err(error) if is_damaged_upload(&error) => Publication::Damaged,
             Err(error) => return Err(self.failure("publish a file", &error)),
         };
@@ -181,6 +202,10 @@ impl Storage for Bucket {
 
     fn spool(&self) -> &Path {
         &self.spool
+    }
+
+    fn staged_lifetime(&self) -> Duration {
+        UPLOAD_LIFETIME
     }
 
     fn reserve(&self, files: &mut [StagedFile]) -> Result<bool> {
