@@ -102,7 +102,7 @@ impl Connectors {
                 let is_captured = source.extension.confirmations && streams.contains(stream);
                 if is_captured && upstream.tables.iter().all(|table| table.stream != *stream) {
                     upstream.tables.extend(self.dropped_table(stream).await);
-                } else if is_captured && sink.source().is_none() && sink.has_tables() {
+                } else if is_captured && sink.source().is_none() {
                     self.add_unapplied_migrations(stream, health).await;
                 }
             }
@@ -125,7 +125,8 @@ impl Connectors {
         if let names @ [_, ..] = &Vec::from_iter(schema.histories().map(|column| column.name))[..] {
             let reason = format!(
                 "earlier rows lack the values of column {}, which a migration has added or renamed; run `hstream \
-                 connector reset {} {table}`, or use a sink with \"source\", which follows such migrations",
+                 connector reset {} {table}`; a source with \"on_schema_change\" = 'snapshot' does that itself, and \
+                 a database sink with \"source\" follows such migrations",
                 names.join(", "),
                 link.connector
             );

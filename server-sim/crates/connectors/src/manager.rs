@@ -387,11 +387,8 @@ impl Connectors {
         let shown = self.get(name).await?;
         if shown.definition.has_cleanup() {
             let saved = self.context.saved(&claim, &shown.definition);
-            match shown.definition.is_paused_copy() {
-                // Its status has given the same choices as the report of a restore.
-                true => restored::accept_all(&*self.context.meta, &saved).await?,
-                false => restored::accept(&saved).await?,
-            }
+            // The status of a restored source gives the choices, whether it is paused or has failed.
+            restored::accept(&*self.context.meta, &saved).await?;
         }
         self.restart_if_idle(&connector, claim, &shown).await.map(drop)
     }

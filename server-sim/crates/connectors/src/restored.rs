@@ -1,9 +1,10 @@
 //! Handles connectors from a restored backup, whose other system has not been restored.
 //!
 //! A restored connector has the id of the original, and so the same replication slot. The server cannot know whether
-//! the original still runs. The source therefore stops until a user has seen the reason and resumed it.
+//! the original still runs. The source therefore stops until a user resumes it.
 //!
-//! The table of a view's sink may have rows that the restored view has never had, so the sink replaces all rows.
+//! The table of a view's sink may have rows that the restored view has never had, so the sink replaces all rows. A
+//! mirror waits until its source has caught up.
 
 use super::definition::{DEFINITIONS, Definition};
 use super::registry::ConnectorKind;
@@ -22,7 +23,7 @@ pub(super) const WARNING: &str = "it was restored from a backup, and shares what
     false and delete this one";
 /// The warning of a restore, and of the first start after it.
 pub const RESTORED_SINKS: &str = "any restored sink writes to its destination as soon as the server starts, and can replace newer \
-    rows there; a mirror also undoes later migrations, and drops their columns until its source has caught up; \
+    rows there, except for a mirror, which waits until its source has caught up; \
     to prevent that, start with --pause-connectors, or with --copy-name if the original server still runs";
 /// Metadata key of the last restore after which a node has started.
 const STARTED: &str = "started-after-restore";
@@ -32,7 +33,7 @@ const STARTED: &str = "started-after-restore";
 struct Mark {
     /// The last restore after which the connector may run.
     accepted: String,
-    /// The last restore that was reported to the user.
+    /// The restore that release 0.9 accepts when a user resumes the connector.
     reported: String,
 }
 
@@ -73,20 +74,17 @@ pub(super) async fn is_pending(meta: &dyn MetaStore, task: &str) -> bool {
     mark.zip(last_restore(meta).await.ok()).is_some_and(|(mark, last)| mark.accepted != last)
 }
 
-/// Lets the source run after the restore that [`check`] has reported.
-pub(super) async fn accept(saved: &CheckpointStore) -> Result<(), StoreError> {
-    match Mark::load(saved).await? {
-        Some(mark) if mark.accepted != mark.reported => {
-            Mark { accepted: mark.reported.clone(), ..mark }.save(saved).await
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Lets the source run after all restores so far.
-pub(super) async fn accept_all(meta: &dyn MetaStore, saved: &CheckpointStore) -> Result<(), StoreError> {
+/// Lets the connector run after all restores so far.
+pub(super) async fn accept(meta: &dyn MetaStore, saved: &CheckpointStore) -> Result<(), StoreError> {
     let last = last_restore(meta).await?;
     Mark { accepted: last.clone(), reported: last }.save(saved).await
+}
+
+/// Returns whether the store has a restore that the connector has not accepted, also from before its first run.
+pub(super) async fn is_unknown(meta: &dyn MetaStore, saved: &CheckpointStore) -> Result<bool, StoreError> {
+    let last = last_restore(meta).await?;
+    let accepted = Mark::load(saved).await?.map(|mark| mark.accepted).unwrap_or_default();
+    Ok(accepted != last)
 }
 
 /// Returns whether the store was restored since the last run of a view's sink.

@@ -42,7 +42,7 @@ mod target;
 mod tests;
 mod truncation;
 
-pub(crate) use capture::{check_pattern, remove_log};
+pub(crate) use capture::{check_pattern, has_caught_up, remove_log};
 pub(crate) use checkpoint::{declared_key, declared_properties, state_file, target_streams};
 pub(crate) use context::SourceContext;
 pub(crate) use listing::{cached_catalog, check_selection, list_streams};

@@ -1,6 +1,6 @@
 //! The table `_hstream_tables`, which has the state of each mirrored table. It is committed together with the rows.
 
-use super::{last_commit::LastCommit, migration::Recreated, ownership::Claim};
+use super::{checked_at::CheckedAt, last_commit::LastCommit, migration::Recreated, ownership::Claim};
 use crate::{
     bookkeeping::{Bookkeeping, connector_id, connector_name},
     declaration::Declaration,
@@ -123,6 +123,7 @@ pub struct Ledger {
     entries: BTreeMap<String, Entry>,
     stored: BTreeMap<String, Entry>,
     last_commit: Option<LastCommit>,
+    checked_at: Option<CheckedAt>,
 }
 
 impl Ledger {
@@ -131,6 +132,7 @@ impl Ledger {
         let table = database.own_table(TABLES, COLUMNS)?;
         let name = connector_name();
         let last_commit = LastCommit::open(database, &table)?;
+        let checked_at = CheckedAt::open(database, &table)?;
         let doing = format!("read the table {table}");
         let earlier = format!("DELETE FROM {table} WHERE connector = $1 AND connector_id <> $2");
         database.texts(&earlier, &[&name, &connector_id()], &doing)?;
@@ -148,11 +150,18 @@ impl Ledger {
             })?;
             entries.insert(name.clone(), entry);
         }
-        Ok(Ledger { table, stored: entries.clone(), entries, last_commit })
+        Ok(Ledger { table, stored: entries.clone(), entries, last_commit, checked_at })
     }
 
     pub fn entry(&mut self, table: &str) -> &mut Entry {
         self.entries.entry(table.to_owned()).or_default()
+    }
+
+    /// Notes that the runtime has sent the state of a table.
+    pub fn note_check(&mut self, table: &str) {
+        if let Some(column) = &mut self.checked_at {
+            column.note(table);
+        }
     }
 
     /// Replaces the list of the tables that the source cannot capture.
@@ -194,6 +203,9 @@ impl Ledger {
             let row: [&str; 6] = [&connector_name(), name, state, &reason, &connector_id(), &details];
             database.texts(&sql, &row, &format!("write to the table {}", self.table))?;
             self.stored.insert(name.clone(), entry.clone());
+        }
+        if let Some(column) = &mut self.checked_at {
+            column.store(database)?;
         }
         self.last_commit.as_mut().map_or(Ok(()), |column| column.store(database, position, is_time_due))
     }

@@ -4,10 +4,11 @@
 //! | --- | --- |
 //! | `session` | handles the runtime's messages, and sets failed tables aside |
 //! | `engine` | the operations of a database |
-//! | `ledger`, `last_commit` | store the state of each table, and its time |
+//! | `ledger`, `last_commit`, `checked_at` | store the state of each table, and its two times |
 //! | `ownership` | keeps two mirrors from writing one table |
 //! | `migration` | compares two declarations of a table |
 
+mod checked_at;
 mod engine;
 mod last_commit;
 mod ledger;

@@ -127,6 +127,7 @@ impl<E: Engine> Session<E> {
         if has_returned && let Ok(index) = self.find(&stream) {
             self.inspect(index)?;
         }
+        self.ledger.note_check(&name);
         let entry = self.ledger.entry(&name);
         entry.upstream = Some(Condition { state, reason: reason.unwrap_or_default() });
         (entry.dropped, entry.is_uncaptured) = (dropped, false);

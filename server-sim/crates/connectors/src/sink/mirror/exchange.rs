@@ -15,7 +15,11 @@ use crate::task_log::Level;
 use hstream_store::ShardId;
 use hstream_task::{TableHealth, TableState};
 use std::io;
+use std::time::Duration;
 use tokio::time::Instant;
+
+/// Interval at which unchanged conditions are repeated, so that the readers of the destination know their age.
+const CONDITION_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The reason why the exchange cannot go on.
 #[derive(Debug)]
@@ -36,8 +40,13 @@ fn stream_of(tables: &[Table], shard: ShardId) -> Option<&str> {
 }
 
 impl Mirror<'_> {
-    /// Appends the conditions that have changed.
+    /// Appends the conditions that have changed, or all of them once a minute.
     pub fn send_conditions(&mut self) {
+        let now = Instant::now();
+        let repeats = self.conditions_due <= now;
+        if repeats {
+            self.conditions_due = now + CONDITION_INTERVAL;
+        }
         for table in self.tables.iter_mut().filter(|table| !table.position.is_omitted) {
             let mut condition = table.condition(self.is_partial);
             let awaits_source = condition.state == TableState::CatchingUp && !table.is_behind();
@@ -47,13 +56,14 @@ impl Mirror<'_> {
             {
                 condition.clone_from(stop);
             }
-            let has_ended = table.commit.is_dropped && !(table.is_active() && table.is_behind());
+            let has_records_left = table.is_held || (table.is_active() && table.is_behind());
+            let has_ended = table.commit.is_dropped && !has_records_left;
             table.position.is_omitted = has_ended && table.is_in_place();
             if table.position.is_omitted {
                 let text = format!("the copy of {} was left as it is: {}", table.name, condition.reason);
                 self.run.log.line(Level::WARN, &text);
                 self.run.progress.note(text);
-            } else if table.sent.as_ref() == Some(&condition) && table.has_ended == has_ended {
+            } else if !repeats && table.sent.as_ref() == Some(&condition) && table.has_ended == has_ended {
                 continue;
             }
             if has_ended {

@@ -37,6 +37,7 @@ impl Mirror<'_> {
         if !self.listen_until(|mirror| mirror.start.is_some()).await? {
             return Ok(());
         }
+        self.check_restore().await?;
         let mut number = first.number;
         self.adopt(log, first).await?;
         self.report_tables();
@@ -118,8 +119,9 @@ impl Mirror<'_> {
         Err(failure.into())
     }
 
-    /// Makes a commit the next goal. Returns whether it has a new table, which may have a backlog.
+    /// Makes a commit the next goal. Returns whether it has a new or released table, which may have a backlog.
     async fn adopt(&mut self, log: ShardId, commit: Commit) -> Result<bool, Failure> {
+        let ends_wait = self.ends_wait(log, &commit);
         self.is_partial = commit.is_partial;
         self.commit_time_us = match commit.commit_time_us {
             // The source has only taken snapshots.
@@ -156,6 +158,9 @@ impl Mirror<'_> {
             "the source no longer captures it".clone_into(&mut table.commit.reason);
         }
         self.adopt_uncaptured(commit.uncaptured_hash).await?;
+        if ends_wait {
+            has_new |= self.release_tables().await?;
+        }
         Ok(has_new)
     }
 
@@ -185,6 +190,7 @@ impl Mirror<'_> {
         };
         let resets = generations::begin(run, None, stream, &[]).await?.resets;
         let mut table = Table::new(listed.clone(), link, resets);
+        table.is_held = self.is_restored;
         let failed = |error: ServerError| Failure::passing(error.to_string());
         let id = StreamId(listed.stream_id);
         let exists = || run.streams.by_name(stream).is_some_and(|found| found.id == id);

@@ -12,6 +12,7 @@
 //! | `messages`, `exchange` | encode the destination's input; write it and handle the output |
 //! | `peers` | lists the mirrors that may own tables in the destination |
 //! | `uncaptured` | reports the tables that the source cannot capture |
+//! | `restore` | holds the tables after a restore of the server |
 //! | `state` | the state of a run |
 
 mod exchange;
@@ -22,6 +23,7 @@ mod messages;
 mod peers;
 mod position;
 mod projection;
+mod restore;
 mod state;
 mod table;
 mod uncaptured;

@@ -53,6 +53,10 @@ pub(super) struct Mirror<'a> {
     pub commit_time_us: i64,
     /// The condition of the tables in sync while the source delivers no changes.
     pub source_stop: Option<Condition>,
+    /// The time at which the destination gets all conditions again.
+    pub conditions_due: Instant,
+    /// Whether tables are held because of a restore.
+    pub is_restored: bool,
     pub uncaptured: Vec<Uncaptured>,
     /// `None` until the destination has the list.
     pub uncaptured_hash: Option<u64>,
@@ -91,6 +95,8 @@ impl<'a> Mirror<'a> {
             is_partial: false,
             commit_time_us: 0,
             source_stop: None,
+            conditions_due: Instant::now(),
+            is_restored: false,
             uncaptured: Vec::new(),
             uncaptured_hash: None,
             errors: error_stream_of(run, fencing),

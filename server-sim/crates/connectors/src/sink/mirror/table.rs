@@ -3,6 +3,7 @@
 use super::messages::{self, RecordLines};
 use super::position::TablePosition;
 use super::projection::Projection;
+use super::restore::HELD;
 use crate::airbyte::{ConfiguredStream, StreamName};
 use crate::sink::copy::LOST_CHANGES;
 use crate::sink::payload::{Reading, Scratch};
@@ -57,6 +58,8 @@ pub(super) struct Table {
     /// Whether the table starts at its earliest record, and the destination has not said yet whether it has rows.
     pub is_new: bool,
     pub has_stream: bool,
+    /// Whether it gets no declaration and no records, because the source has not caught up since a restore.
+    pub is_held: bool,
     /// Whether the older rows of other tables may need its superseded ones as their parents.
     pub needs_history: bool,
     /// Whether the destination was told that the table is dropped.
@@ -94,6 +97,7 @@ impl Table {
             declared: 0,
             is_new: true,
             has_stream: true,
+            is_held: false,
             needs_history: true,
             has_ended: false,
             awaits_report: false,
@@ -154,7 +158,7 @@ impl Table {
         // A dropped table must not be created again.
         let is_needed =
             self.has_stream && (!self.commit.is_dropped || (self.is_active() && self.is_behind()));
-        if !is_needed || schema.version <= self.declared {
+        if !is_needed || self.is_held || schema.version <= self.declared {
             return None;
         }
         self.awaits_report |= !std::mem::replace(&mut self.is_announced, true);
@@ -164,7 +168,7 @@ impl Table {
 
     /// Whether its records are sent now.
     pub fn is_active(&self) -> bool {
-        self.has_stream && self.retry_at.is_none() && !self.position.is_omitted
+        self.has_stream && !self.is_held && self.retry_at.is_none() && !self.position.is_omitted
     }
 
     /// Returns the LSN of the next record of a shard.
@@ -185,6 +189,7 @@ impl Table {
         let (state, reason) = match self.commit.state {
             state @ (Failed | Stale) => (state, self.commit.reason.as_str()),
             _ if !self.has_stream => (Failed, "its stream was deleted; reset the table in the source"),
+            _ if self.is_held => (CatchingUp, HELD),
             Copying => (Copying, self.commit.reason.as_str()),
             _ if is_in_snapshot => (Copying, "a snapshot is being applied"),
             _ if self.is_behind() => (CatchingUp, "the sink is applying earlier changes"),

@@ -30,6 +30,7 @@ pub(crate) use lifecycle::remove_log;
 pub(super) use policy::Policy;
 pub(crate) use policy::check_pattern;
 pub(super) use recovery::Recovered;
+pub(crate) use recovery::has_caught_up;
 
 use super::context::SourceContext;
 use super::output::Output;
@@ -207,12 +208,15 @@ impl<'r> Capture<'r> {
     /// Ends the waits for positions that the source has reached.
     async fn review(&mut self, output: &mut Output<'_>) -> Result<(), Failure> {
         let end = self.sequence.end;
+        // The schemas come first, so that no entry calls a table current while it has an outdated one.
+        if self.sequence.has_reached(end) {
+            for index in 0..self.tables.len() {
+                self.store_schema(index, output).await?;
+            }
+        }
         for index in 0..self.tables.len() {
             if self.tables[index].condition.consistent_at.is_some_and(|at| self.sequence.has_reached(at)) {
                 self.update(index, |condition| condition.consistent_at = None);
-            }
-            if self.sequence.has_reached(end) {
-                self.store_schema(index, output).await?;
             }
         }
         let mut missed_until = (self.caught_up_in.is_none() && self.run.progress.is_behind()).then_some(end);

@@ -13,7 +13,7 @@ use hstream_records::cursor::{Cursor, Step};
 use hstream_records::decoder::Unpacked;
 use hstream_store::{LogStore, Lsn, ReadLimits, ShardId, StoreError};
 use hstream_streams::stream::StreamId;
-use hstreamdb_proto::change::{Attributes, Position};
+use hstreamdb_proto::change::{Attributes, Position, TableState};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashSet};
 
@@ -32,6 +32,16 @@ pub(super) struct WriterState {
     /// [`Table::before_snapshot`], by the id of the stream.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub before_snapshots: BTreeMap<u64, Vec<Lsn>>,
+}
+
+/// Returns whether no table of an entry waits for a snapshot or for more of the database's log. The state of a stale
+/// table does not show that.
+pub(crate) fn has_caught_up(commit: &Commit) -> bool {
+    let state: WriterState = serde_json::from_slice(&commit.writer_state).unwrap_or_default();
+    let is_replaying = |condition: &Condition| condition.consistent_at.is_some() && !condition.has_failed();
+    let is_waiting =
+        |table: &TableCommit| matches!(table.state, TableState::Copying | TableState::CatchingUp);
+    !state.conditions.values().any(is_replaying) && !commit.tables.iter().any(is_waiting)
 }
 
 /// The state from which a run continues the commit log.
