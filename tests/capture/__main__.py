@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import sys
 import traceback
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Callable
 
 import histories
+import idle_mirror
 import quick_start
 import waiting_reads
 
@@ -20,6 +22,8 @@ def main() -> int:
         checks.append(partial(histories.check, "postgresql", "cluster", "copy", seed=histories.SEED + 1))
         checks.append(partial(histories.check, "mysql", "node", "copy"))
         checks.extend(partial(histories.check, kind, "node", "snapshot") for kind in ("postgresql", "mysql"))
+    # It waits beside the others.
+    checks.append(ThreadPoolExecutor(1).submit(idle_mirror.check).result)
     failed = 0
     for check in checks:
         try:

@@ -36,6 +36,16 @@ SCHEMA = [
         for name in ACCOUNTS
     ),
 ]
+#: Each transaction fills the new partition `{name}` of `entries` in a way that the log does not show.
+HIDDEN_LOADS = [
+    """CREATE TABLE {name} (LIKE entries); SAVEPOINT loading; INSERT INTO {name} {rows}; RELEASE loading;
+    ALTER TABLE entries ATTACH PARTITION {name} {bounds}""",
+    """CREATE UNLOGGED TABLE {name} PARTITION OF entries {bounds}; INSERT INTO entries {rows};
+    ALTER TABLE {name} SET LOGGED""",
+    """CREATE TABLE {name} PARTITION OF entries {bounds}; INSERT INTO entries {rows}; TRUNCATE {name};
+    INSERT INTO entries {rows} LIMIT 2""",
+]
+LOGGED_LOAD = """CREATE TABLE {name} PARTITION OF entries {bounds}; SAVEPOINT loading; INSERT INTO entries {rows}"""
 
 
 def connect(database: Database | Mysql) -> Any:
@@ -79,6 +89,10 @@ class Bank:
             # PostgreSQL stores this value out of line, and leaves it out of later changes.
             f"INSERT INTO documents VALUES (1, 0, '{self._random.randbytes(3000).hex()}'), (2, 0, '')",
         )
+        if not self.is_mysql:
+            self.tables.append("entries")
+            run(self._connection, "CREATE TABLE entries (id int PRIMARY KEY) PARTITION BY RANGE (id)")
+            self.load_partition(LOGGED_LOAD)
 
     def _commit(self, tables: list[str], *statements: str, is_logged: bool = True) -> None:
         with self.lock:
@@ -134,6 +148,41 @@ class Bank:
 
     def alter(self, table: str, change: str) -> None:
         self._commit([table], f"ALTER TABLE {table} {change}", is_logged=self.is_mysql)
+
+    def load_partition(self, load: str) -> None:
+        first = 10 * next(self._numbers)
+        bounds = f"FOR VALUES FROM ({first}) TO ({first + 10})"
+        rows = f"SELECT generate_series({first}, {first + 4})"
+        statements = load.format(name=f"entries_{first}", bounds=bounds, rows=rows).split(";")
+        self._commit(["entries"], *statements, is_logged=load == LOGGED_LOAD)
+
+    def change_behind_the_log(self, table: str) -> None:
+        """Updates, deletes and inserts a row, and no source can notice that."""
+        number = next(self._numbers)
+        changes = [
+            f"UPDATE {table} SET points = {number} WHERE id = 1",
+            f"DELETE FROM {table} WHERE id > 1 AND id < 4 OR id > {OWNERS}",
+            f"INSERT INTO {table} (id, entry) VALUES ({number}, '{ARCHIVED}')",
+        ]
+        with self.lock:
+            if self.is_mysql:
+                run(self._connection, "SET sql_log_bin = 0")
+                self._commit([table], *changes, is_logged=False)
+                run(self._connection, "SET sql_log_bin = 1")
+                return
+            (publication,) = run(self._connection, "SELECT pubname FROM pg_publication")
+            publish = f"ALTER PUBLICATION {publication['pubname']} SET (publish = '%s')"
+            self._commit([table], publish % "", *changes, publish % "insert, update, delete, truncate", is_logged=False)
+
+    def add_filled_column(self, table: str) -> str:
+        name = f"email_{next(self._numbers)}"
+        self.alter(table, f"ADD {name} varchar(20)")
+        self._commit([table], f"UPDATE {table} SET {name} = concat('user-', id)")
+        return name
+
+    def rows(self, table: str) -> list[Row]:
+        with self.lock:
+            return run(self._connection, f"SELECT * FROM {table}")
 
     def add_generated_column(self, table: str) -> str:
         name = f"doubled_{next(self._numbers)}"

@@ -17,14 +17,17 @@ import time
 from collections import Counter
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Callable, Sequence
 
 import database
 import mysql
 import server
-from bank import ACCOUNTS, ARCHIVED, MAX_WAIT_SECONDS, Bank
+from bank import ACCOUNTS, ARCHIVED, HIDDEN_LOADS, LOGGED_LOAD, MAX_WAIT_SECONDS, Bank
 from cluster import started_cluster
 from copies import Copies, Reading
+from export import EXPORTED, Export
 from processes import kill_connectors
 from relay import Relay
 from server import Server, poll
@@ -36,19 +39,30 @@ HARMLESS = ["transfers", "kill_source", "kill_sinks", "kill_node", "crash_source
 CHEAP = ["add_column", "rename_column", "drop_column"]
 MIGRATIONS = ["add_column", "rename_column", "replace_column", "convert_column"]
 EVENTS = [*HARMLESS, *MIGRATIONS, "add_table", "large_row", "reset", "retention", "fail_over_source"]
+EVENTS += ["repair", "restore", "migrate_export", "load_partition", "hide_partition_loads"]
+#: The events that a kind of source or a topology lacks.
+IMPOSSIBLE = {"mysql": ["load_partition", "hide_partition_loads"], "cluster": ["restore"]}
 COPY_EVENTS = [*EVENTS, "drop_column", "deploy", "paused_deploy", "keyless_table", "generated_column"]
 SETTINGS = {"copy": {"purpose": "copy"}, "snapshot": {"on_schema_change": "snapshot", "on_lost_position": "snapshot"}}
 
 
 class History:
     def __init__(
-        self, bank: Bank, nodes: list[Server], destination: database.Database, relay: Relay | None, mode: str, seed: int
+        self,
+        bank: Bank,
+        nodes: list[Server],
+        destination: database.Database,
+        exports: Path,
+        relay: Relay | None,
+        mode: str,
+        seed: int,
     ) -> None:
         self._bank, self._nodes, self._destination = bank, nodes, destination
         self._random = random.Random(seed)
         self._relay, self._cheap = relay, CHEAP if mode == "copy" else []
         route = {"port": relay.port, "sslmode": "disable"} if relay else {"port": bank.database.port}
         self._copies = Copies(bank, nodes[0], destination, {**route, **SETTINGS[mode]}, is_superuser=seed % 2 == 0)
+        self._export = Export(bank, nodes[0], exports)
         self._event = "start"
         #: The state that each copy has shown in the last round of reads, and its warnings.
         self._shown: dict[str, tuple[int | None, dict[str, str]]] = {}
@@ -76,6 +90,7 @@ class History:
                     # Without a new state, the copies can look current before they have noticed the event.
                     self._bank.transfer()
                     self._await_copies()
+                    self._export.await_rows(may_be_stale=bool(self._cheap))
                     with self._bank.lock:
                         self._bank.oracle.note_migrations_seen()
                     print(f"{self._event}: {time.monotonic() - started:.1f} s", flush=True)
@@ -257,6 +272,63 @@ class History:
         stream = table or self._random.choice(["owners", *ACCOUNTS])
         self._nodes[0].request("/v1/connectors/bank/reset", {"stream": stream})
 
+    def repair(self) -> None:
+        """A reset corrects every copy of rows that the log has never had."""
+        self._bank.change_behind_the_log(EXPORTED)
+        self._bank.transfer()
+        newest = self._bank.oracle.newest
+        poll("a later transfer", lambda: (self._shown.get("view", (0,))[0] or 0) >= newest or None)
+        state, warnings = self._shown[f"table {EXPORTED}"]
+        assert (state or 0) < newest and not warnings, "the source has noticed the changes"
+        self.reset(EXPORTED)
+
+    def migrate_export(self) -> None:
+        """Files cannot follow a migration in place, and a reset repairs them."""
+        self._bank.add_column(EXPORTED)
+        self._bank.rename_column(EXPORTED)
+        self._await_copies()
+        self._export.await_rows(may_be_stale=bool(self._cheap))
+        self.reset(EXPORTED)
+        self._export.await_rows(may_be_stale=False)
+
+    def load_partition(self) -> None:
+        """The log has all rows of this partition, so none is sent twice."""
+        before = len(self._nodes[0].records("bank_entries"))
+        self._bank.load_partition(LOGGED_LOAD)
+        self._await_copies()
+        assert len(self._nodes[0].records("bank_entries")) == before + 5
+
+    def hide_partition_loads(self) -> None:
+        for load in HIDDEN_LOADS:
+            is_paused = self._random.random() < 0.5
+            if is_paused:
+                self._nodes[0].execute("PAUSE CONNECTOR bank")
+            self._bank.load_partition(load)
+            if is_paused:
+                self._nodes[0].execute("RESUME CONNECTOR bank")
+            self._await_copies()
+
+    def restore(self) -> None:
+        """The backup is older than a column of the mirror, which must keep its values and its index throughout."""
+        (node,) = self._nodes
+        node.back_up()
+        column = self._bank.add_filled_column("cards")
+        self._await_copies()
+        self._destination.query(f"CREATE INDEX {column} ON cards (holder, {column})")
+        node.restore("--pause-connectors")
+        for sink in ("mirror", "report", "lake"):
+            node.execute(f"RESUME CONNECTOR {sink}")
+        waiting = "SELECT 1 FROM _hstream_tables WHERE table_name = 'cards' AND state <> 'in_sync'"
+        has_index = f"SELECT 1 FROM pg_indexes WHERE indexname = '{column}'"
+        poll(
+            "the mirror to wait",
+            lambda: self._destination.query(waiting) or not self._destination.query(has_index) or None,
+        )
+        node.execute("RESUME CONNECTOR bank")
+        self._bank.transfer()
+        self._await_copies()
+        assert self._destination.query(has_index), "the mirror has lost an index"
+
     def retention(self) -> None:
         """A new table over a stream that has lost its snapshot is incomplete until the next one."""
         before, name = int(time.time() * 1000), f"late_{len(self._copies.late_tables)}"
@@ -270,14 +342,21 @@ class History:
 
 def check(kind: str, topology: str, mode: str, events: Sequence[str] = (), seed: int = SEED) -> None:
     choices = COPY_EVENTS if mode == "copy" else EVENTS
+    choices = [event for event in choices if event not in IMPOSSIBLE.get(kind, []) + IMPOSSIBLE.get(topology, [])]
     events = events or random.Random(seed).sample(choices, len(choices))
     with ExitStack() as stack:
         source = stack.enter_context(mysql.started() if kind == "mysql" else database.started("fsync=off"))
         destination = stack.enter_context(database.started("fsync=off"))
         is_cluster = topology == "cluster"
-        nodes = stack.enter_context(started_cluster()) if is_cluster else [stack.enter_context(server.started())]
+        exports = stack.enter_context(TemporaryDirectory(prefix="hstream-exports-"))
+        flags = ["--io-export-path", exports]
+        nodes = (
+            stack.enter_context(started_cluster(shared_flags=flags))
+            if is_cluster
+            else [stack.enter_context(server.started(*flags))]
+        )
         relay = stack.enter_context(closing(Relay(source.port, ARCHIVED))) if "deploy" in events else None
-        history = History(Bank(source, seed), nodes, destination, relay, mode, seed)
+        history = History(Bank(source, seed), nodes, destination, Path(exports), relay, mode, seed)
         history.run(events)
         print(f"{kind} on a {topology}, {mode}, seed {seed}, reads: {dict(history.counts)}")
 

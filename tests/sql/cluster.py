@@ -30,13 +30,13 @@ def started_nats(folder: Path, settings: str = "") -> Iterator[str]:
 
 
 @contextmanager
-def started_cluster(postgres_ports: Sequence[int] = ()) -> Iterator[list[Server]]:
+def started_cluster(postgres_ports: Sequence[int] = (), shared_flags: Sequence[str] = ()) -> Iterator[list[Server]]:
     """The ids of the nodes count from 1."""
     with ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory(prefix="hstream-sql-")))
         address = stack.enter_context(started_nats(folder))
         ports = [free_port() for _ in range(NODES)]
-        shared = ["--store", f"nats://{address}", "--auto-init", "--lease-ms", "4000"]
+        shared = ["--store", f"nats://{address}", "--auto-init", "--lease-ms", "4000", *shared_flags]
         shared += ["--seed-nodes", ",".join(f"127.0.0.1:{port}" for port in ports)]
         nodes = []
         for number, port in enumerate(ports, 1):

@@ -7,6 +7,7 @@ import itertools
 import json
 import os
 import re
+import shutil
 import socket
 import subprocess
 import time
@@ -88,11 +89,11 @@ class Server:
         self._names = (f"result_{number}" for number in itertools.count())
         self._process: subprocess.Popen[bytes] | None = None
 
-    def start(self) -> None:
+    def start(self, *more_flags: str) -> None:
         log = self._folder / "log"
         ports = ["--bind-address", "127.0.0.1", "--port", "0", "--http-port", "0"]
         with log.open("w") as output:
-            command = [BINARY, *ports, *self._flags]
+            command = [BINARY, *ports, *self._flags, *more_flags]
             process = self._process = subprocess.Popen(command, stderr=output)
 
         def http_port() -> int | None:
@@ -122,6 +123,22 @@ class Server:
         if self._process is not None:
             self._process.kill()
             self._process.wait()
+
+    def back_up(self) -> None:
+        """Replaces the backup of the embedded store."""
+        shutil.rmtree(self._folder / "backup", ignore_errors=True)
+        self._transfer("backup")
+
+    def restore(self, *flags: str) -> None:
+        """Loses the data directory, and starts from the backup."""
+        self.kill()
+        shutil.rmtree(self._folder / "data")
+        self._transfer("restore")
+        self.start(*flags)
+
+    def _transfer(self, command: str) -> None:
+        arguments = [BINARY, command, self._folder / "backup", "--data-dir", self._folder / "data"]
+        subprocess.run(arguments, check=True, stdout=subprocess.DEVNULL)
 
     @contextmanager
     def exchange(
