@@ -90,6 +90,12 @@ hserver:
   # (`openssl rand -hex 32`). Give a file, or the key itself in quotes. Default: gossip is not authenticated.
   #  gossip-key-path: /etc/hstream/gossip.key
   #  gossip-key: "…"
+  # TLS between nodes: `prefer` also talks to nodes without it, and `require` refuses them. It needs all three
+  # PEM files, which are reloaded when they change. The CA must sign only nodes. Default: plaintext.
+  #  internal-tls: require
+  #  internal-tls-key-path: /etc/hstream/node.key
+  #  internal-tls-cert-path: /etc/hstream/node.pem
+  #  internal-tls-ca-path: /etc/hstream/nodes-ca.pem
   # Time for which a node may serve its resources without renewing its lease.
   lease-ms: 3000
   # Failure detection and gossip. Times are in MICROSECONDS, as on upstream servers.

@@ -7,6 +7,7 @@ use crate::net::descriptors;
 use crate::node::{Node, NodeConfig};
 use crate::postgres::PostgresListen;
 use crate::signals::Signals;
+use crate::tls::InternalTls;
 use crate::{backup, log_output, manual, memory, query, test_server, tls};
 use clap::error::ErrorKind;
 use hstream_query::Engine;
@@ -87,6 +88,7 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
             reloads_on_hangup,
             webhooks_without_client_cert,
             postgres,
+            internal_tls,
         },
     ) = match arguments.settle_process() {
         Ok(settings) => settings,
@@ -144,7 +146,8 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     memory::log_limit(limit, memory_limit);
     let logs_error = settings.log.file.is_some() || log_format == LogFormat::Json;
     descriptors::raise_limit();
-    let outcome = serve(settings.nodes, settings.node, postgres, is_supervised, reloads_on_hangup);
+    let outcome =
+        serve(settings.nodes, settings.node, postgres, internal_tls, is_supervised, reloads_on_hangup);
     // Also log the error, or it would only be plain text on stderr.
     if let (true, Err(text)) = (logs_error, &outcome) {
         tracing::error!("{text}");
@@ -169,6 +172,7 @@ fn serve(
     nodes: Option<u32>,
     config: NodeConfig,
     postgres: Option<PostgresListen>,
+    internal_tls: Option<InternalTls>,
     is_supervised: bool,
     reloads_on_hangup: bool,
 ) -> Result<ExitCode, String> {
@@ -179,7 +183,7 @@ fn serve(
     let outcome = runtime.block_on(async {
         let mut signals = Signals::with_hangup(reloads_on_hangup)?;
         match nodes {
-            None => serve_one(config, postgres, is_supervised, &mut signals).await?,
+            None => serve_one(config, postgres, internal_tls, is_supervised, &mut signals).await?,
             Some(nodes) => serve_many(nodes, config, postgres, is_supervised, &mut signals).await?,
         }
         Ok(signals.exit_code())
@@ -197,11 +201,12 @@ fn fail(text: &str) -> ExitCode {
 async fn serve_one(
     config: NodeConfig,
     postgres: Option<PostgresListen>,
+    internal_tls: Option<InternalTls>,
     is_supervised: bool,
     signals: &mut Signals,
 ) -> Result<(), String> {
     let node = tokio::select! {
-        started = Node::start_with(config, postgres) => started.map_err(|error| error.to_string())?,
+        started = Node::start_with(config, postgres, internal_tls) => started.map_err(|error| error.to_string())?,
         signal = signals.next() => return stopped_early(signal),
     };
     if is_supervised {

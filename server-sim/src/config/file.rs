@@ -5,6 +5,7 @@ use super::memory::{MemorySize, StateSize};
 use super::secret::Secret;
 use crate::auth::Token;
 use crate::listener::ExtraListener;
+use crate::tls::InternalTlsMode;
 use hstreamdb_proto::parse::encoding;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Deserializer};
@@ -112,6 +113,10 @@ section! {
         auto_init: bool,
         gossip_key: Secret,
         gossip_key_path: PathBuf,
+        internal_tls: InternalTlsMode,
+        internal_tls_key_path: PathBuf,
+        internal_tls_cert_path: PathBuf,
+        internal_tls_ca_path: PathBuf,
         lease_ms: u64,
         gossip: Gossip,
         hstream_io: Value,

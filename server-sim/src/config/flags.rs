@@ -3,6 +3,7 @@
 use super::cluster::ClusterFlags;
 use super::connectors::ConnectorFlags;
 use super::http::{HostName, OptionalPort};
+use super::internal_tls::InternalTlsFlags;
 use super::memory::{MemorySize, StateSize};
 use super::store::StoreFlags;
 use crate::auth::Token;
@@ -129,6 +130,8 @@ pub struct Arguments {
     pub(super) store: StoreFlags,
     #[command(flatten)]
     pub(super) cluster: ClusterFlags,
+    #[command(flatten)]
+    pub(super) internal_tls: InternalTlsFlags,
     #[command(flatten)]
     pub(super) io: ConnectorFlags,
     /// Run this many nodes in one process on one store, for development and tests; ports increase in steps of

@@ -6,6 +6,7 @@ mod connectors;
 mod file;
 mod flags;
 mod http;
+mod internal_tls;
 mod memory;
 mod secret;
 mod store;
@@ -21,7 +22,7 @@ use crate::limits::Limits;
 use crate::listener::{ExtraListener, apply_protocols, parse_listeners, without_certificates};
 use crate::node_state::config::NodeConfig;
 use crate::postgres::PostgresListen;
-use crate::tls::TlsFiles;
+use crate::tls::{InternalTls, TlsFiles};
 use file::{File, Server};
 use flags::Subcommand;
 use hstream_query::engine::{Dialect, Engine};
@@ -62,7 +63,7 @@ pub struct Settings {
 }
 
 /// Settings of the whole process. They are separate because the released [`Settings`] cannot gain a field.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProcessSettings {
     pub log_format: LogFormat,
     /// In bytes.
@@ -75,6 +76,7 @@ pub(crate) struct ProcessSettings {
     pub reloads_on_hangup: bool,
     pub webhooks_without_client_cert: bool,
     pub postgres: Option<PostgresListen>,
+    pub internal_tls: Option<InternalTls>,
 }
 
 /// Logging settings.
@@ -145,7 +147,15 @@ impl Arguments {
             .or(server.postgres_client_time_zone)
             .unwrap_or(defaults.is(Scope::Server, "postgres-client-time-zone", "true"));
         let port = self.postgres_port.or(server.postgres_port).and_then(|port| port.0);
+        let client_authorities = self.tls_ca_path.clone().or(server.tls_ca_path.clone());
+        let internal_tls = self.internal_tls.over(server, client_authorities)?;
+        if internal_tls.is_some() && self.nodes.is_some_and(|nodes| nodes > 1) {
+            return Err(
+                "--internal-tls cannot be used with --nodes; run each node in its own process".to_owned()
+            );
+        }
         Ok(ProcessSettings {
+            internal_tls,
             postgres: port.map(|port| PostgresListen {
                 address: SocketAddr::new(host, port),
                 allows_plaintext,

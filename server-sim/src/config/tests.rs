@@ -441,6 +441,36 @@ fn memory_limit_and_paused_queries_come_from_flags_or_the_file() {
 }
 
 #[test]
+fn tls_between_nodes_needs_its_mode_and_all_three_files() {
+    let settle = |words: &[&str], yaml: &str| {
+        Ok::<_, String>(parse(words)?.process(&File::parse(yaml)?)?.internal_tls)
+    };
+    let file = "hserver: {internal-tls: prefer, internal-tls-key-path: key, internal-tls-cert-path: cert, \
+                internal-tls-ca-path: nodes, tls-ca-path: clients}";
+    assert_eq!(settle(&[], ""), Ok(None));
+    let expected = InternalTls {
+        mode: crate::tls::InternalTlsMode::Require,
+        key: "key".into(),
+        certificate: "other".into(),
+        authorities: "nodes".into(),
+        client_authorities: Some("clients".into()),
+    };
+    assert_eq!(
+        settle(&["--internal-tls=require", "--internal-tls-cert-path=other"], file),
+        Ok(Some(expected))
+    );
+    for (words, yaml, reason) in [
+        (&["--internal-tls=prefer"][..], "", "needs --internal-tls-key-path"),
+        (&["--internal-tls-ca-path=nodes"], "", "needs --internal-tls prefer or"),
+        (&[], "hserver: {internal-tls: always}", "prefer, require"),
+        (&["--nodes=2"], file, "cannot be used with --nodes"),
+    ] {
+        let error = settle(words, yaml).unwrap_err();
+        assert!(error.contains(reason), "{error}");
+    }
+}
+
+#[test]
 fn the_state_size_comes_from_the_flag_or_the_file() {
     let limit = |words: &[&str], yaml: &str| {
         Ok::<_, String>(parse(words)?.process(&File::parse(yaml)?)?.state_limit.to_string())

@@ -8,7 +8,7 @@ use super::upload::Upload;
 use crate::limits::LogThrottle;
 use crate::net::{Listener, Socket};
 use crate::store::{background, memory};
-use crate::tls::HttpAcceptor;
+use crate::tls::{HttpAcceptor, TLS_HANDSHAKE};
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
@@ -37,8 +37,6 @@ const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// headers.
 const BUFFER_BYTES: usize = 408 << 10;
 const MIN_BUFFER_BYTES: usize = 128 << 10;
-/// First byte of every TLS handshake.
-const TLS_HANDSHAKE: u8 = 0x16;
 
 /// The listening socket with its TLS settings.
 pub(crate) struct HttpSocket {

@@ -2,7 +2,7 @@
 
 use crate::auth::Tokens;
 use crate::signals;
-use crate::tls::Certificates;
+use crate::tls::{Certificates, NodeCertificates};
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,17 +16,19 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct CredentialReload {
     pub(super) certificates: Option<Arc<Certificates>>,
+    pub(super) internal: Option<Arc<NodeCertificates>>,
     pub(super) tokens: Tokens,
 }
 
 impl CredentialReload {
     /// Polls the files until the node stops. Invalid files leave the current credentials in place.
     pub(super) async fn watch(self, stop: CancellationToken) {
-        if self.certificates.is_none() && !self.tokens.have_file() {
+        if self.certificates.is_none() && self.internal.is_none() && !self.tokens.have_file() {
             return;
         }
         self.warn_of_tokens();
         let mut of_certificates = LastError::default();
+        let mut of_internal = LastError::default();
         let mut of_tokens = LastError::default();
         let mut requests = signals::reloads();
         loop {
@@ -34,19 +36,25 @@ impl CredentialReload {
                 () = stop.cancelled() => return,
                 () = tokio::time::sleep(POLL_INTERVAL) => {}
                 // The operator expects an answer, so a known error is logged again.
-                Ok(()) = requests.changed() => (of_certificates, of_tokens) = Default::default(),
+                Ok(()) = requests.changed() => (of_certificates, of_internal, of_tokens) = Default::default(),
             }
             let certificates = self.certificates.clone();
+            let internal = self.internal.clone();
             let tokens = self.tokens.clone();
             let read = move || {
-                (certificates.map_or(Ok(false), |certificates| certificates.renew()), tokens.reload())
+                let certificates = certificates.map_or(Ok(false), |certificates| certificates.renew());
+                let internal = internal.map_or(Ok(false), |internal| internal.renew());
+                (certificates, internal, tokens.reload())
             };
             // Fails only when the runtime ends.
-            let Ok((certificates, tokens)) = tokio::task::spawn_blocking(read).await else { return };
+            let Ok((certificates, internal, tokens)) = tokio::task::spawn_blocking(read).await else {
+                return;
+            };
             if tokens == Ok(true) {
                 self.warn_of_tokens();
             }
             of_certificates.report("the certificates", certificates);
+            of_internal.report("the certificates for other nodes", internal);
             of_tokens.report("the tokens", tokens);
         }
     }

@@ -5,7 +5,7 @@ use crate::api::response::ResponseLayer;
 use crate::api::{Api, ForwardedCalls, RawService, SERVICES, route, with_encoded_body};
 use crate::cluster::gossip::InternalService;
 use crate::cluster::{KEEPALIVE, KEEPALIVE_TIMEOUT};
-use crate::connection::{Acceptor, ListenSocket};
+use crate::connection::Acceptor;
 use crate::limits::{CallLimits, Limits};
 use crate::net::Listener;
 use crate::node_state::context::NodeContext;
@@ -13,6 +13,7 @@ use crate::postgres::cancel;
 use crate::routing::forwarded_identity::VerifyForwarded;
 use crate::store::background;
 use crate::store::memory::scaled;
+use crate::tls::InternalTransport;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
 use hstreamdb_proto::internal::statistics_server::StatisticsServer;
 use hstreamdb_proto::internal::table_rows_server::TableRowsServer;
@@ -45,6 +46,7 @@ impl InternalServer {
     /// node can serve.
     pub(super) fn start(
         socket: Listener,
+        transport: Arc<InternalTransport>,
         service: InternalService,
         node: &Arc<NodeContext>,
     ) -> InternalServer {
@@ -52,8 +54,7 @@ impl InternalServer {
         let clients = RawService::new(Api::new(node.clone()), scaled(MAX_REQUEST_BYTES));
         let clients = InterceptedService::new(clients, VerifyForwarded(node.clone()));
         let (sender, opened) = mpsc::channel(ACCEPT_QUEUE_LEN);
-        let listen_socket = ListenSocket { socket, key: None, tls: None };
-        background::spawn(listen_socket.serve(Acceptor::new(&limits, sender)));
+        background::spawn(Acceptor::new(&limits, sender).serve_nodes(socket, transport));
         let stop = CancellationToken::new();
         let statistics =
             StatisticsServer::new(ForwardedCalls::new(node.clone())).max_encoding_message_size(usize::MAX);

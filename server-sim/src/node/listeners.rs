@@ -8,7 +8,7 @@ use crate::listener::{Address, Advertised, check_ports};
 use crate::net::{Datagrams, Listener, Net};
 use crate::node_state::config::{HttpListen, NodeConfig};
 use crate::postgres::{PostgresListen, PostgresSocket};
-use crate::tls::{self, CertificateExpiry, Certificates, HttpAcceptor};
+use crate::tls::{self, CertificateExpiry, Certificates, HttpAcceptor, InternalTransport};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
@@ -31,6 +31,8 @@ pub(crate) struct NodeSockets {
     pub(crate) postgres: Option<PostgresSocket>,
     /// The certificates of the TLS listeners.
     certificates: Option<Arc<Certificates>>,
+    /// Opens the connections to and from other nodes. It uses plaintext unless it is replaced.
+    pub(super) transport: Arc<InternalTransport>,
 }
 
 /// The TCP and UDP sockets of the internal port.
@@ -94,7 +96,16 @@ impl NodeSockets {
             Some(listen) => open_http(listen, tls.as_deref().filter(|_| config.enable_tls), net)?,
             None => None,
         };
-        Ok(NodeSockets { clients, address, advertised, internal, http, postgres, certificates: tls })
+        Ok(NodeSockets {
+            clients,
+            address,
+            advertised,
+            internal,
+            http,
+            postgres,
+            certificates: tls,
+            transport: Arc::default(),
+        })
     }
 }
 
@@ -112,12 +123,17 @@ impl NodeSockets {
             http: None,
             postgres: None,
             certificates: None,
+            transport: Arc::default(),
         }
     }
 
     /// Returns the credentials to reload while the node runs.
     pub(super) fn renewal(&self, config: &NodeConfig) -> CredentialReload {
-        CredentialReload { certificates: self.certificates.clone(), tokens: config.tokens.clone() }
+        CredentialReload {
+            certificates: self.certificates.clone(),
+            internal: self.transport.certificates.clone(),
+            tokens: config.tokens.clone(),
+        }
     }
 
     /// Returns the certificates whose expiry the node reports.
@@ -126,6 +142,7 @@ impl NodeSockets {
         CertificateExpiry {
             server: self.certificates.clone(),
             store: identity.map(|(certificate, _)| certificate),
+            internal: self.transport.certificates.clone(),
         }
     }
 

@@ -17,6 +17,7 @@ use crate::node_state::context::NodeContext;
 use crate::operations::{jobs, subscriptions};
 use crate::query::sql_features;
 use crate::store::{MetaStore, StoreId, background};
+use crate::tls::InternalTransport;
 use hstream_connectors::internal::SOURCE_PURPOSES;
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -177,10 +178,16 @@ impl Membership {
     pub(super) fn listen(
         &mut self,
         node: &Arc<NodeContext>,
+        transport: Arc<InternalTransport>,
         forwarded_calls: Arc<dyn CallsForOthers>,
     ) -> Option<InternalServer> {
         let Link::Cluster { gossip, calls, .. } = &mut self.link else { return None };
-        Some(InternalServer::start(calls.take()?, gossip.service().with_calls(forwarded_calls), node))
+        Some(InternalServer::start(
+            calls.take()?,
+            transport,
+            gossip.service().with_calls(forwarded_calls),
+            node,
+        ))
     }
 
     /// Contacts the other nodes, and from then on publishes this node's phase and session to them.

@@ -50,6 +50,7 @@ use crate::store::disk::Disk;
 use crate::store::{StoreError, StoreId};
 use crate::stream::Streams;
 use crate::subscription::Subscriptions;
+use crate::tls::{InternalTls, InternalTransport};
 use futures::future::BoxFuture;
 use hstream_connectors::internal::pause_before_start;
 use hstream_query::QuiesceGate;
@@ -93,21 +94,27 @@ impl Node {
     /// # Errors
     /// [`StartError`].
     pub fn start(config: NodeConfig) -> BoxFuture<'static, Result<Node, StartError>> {
-        Node::start_with(config, None)
+        Node::start_with(config, None, None)
     }
 
-    /// Like [`Node::start`]. The PostgreSQL port is separate, because the released [`NodeConfig`] cannot gain a field.
+    /// Like [`Node::start`]. The other settings are separate, because the released [`NodeConfig`] cannot gain a field.
     pub(crate) fn start_with(
         config: NodeConfig,
         postgres: Option<PostgresListen>,
+        internal_tls: Option<InternalTls>,
     ) -> BoxFuture<'static, Result<Node, StartError>> {
-        Box::pin(Node::start_alone(config, postgres))
+        Box::pin(Node::start_alone(config, postgres, internal_tls))
     }
 
-    async fn start_alone(config: NodeConfig, postgres: Option<PostgresListen>) -> Result<Node, StartError> {
+    async fn start_alone(
+        config: NodeConfig,
+        postgres: Option<PostgresListen>,
+        internal_tls: Option<InternalTls>,
+    ) -> Result<Node, StartError> {
         let net = Net::new();
         // Bind first, so that a second server on the same port fails before it touches the data.
         let mut sockets = NodeSockets::open(&config, postgres, &net)?;
+        sockets.transport = Arc::new(InternalTransport::new(internal_tls)?);
         let client_server = ClientServer::open(&config, &mut sockets).await;
         // Opening a shared store has its own deadline.
         let own = client_server.progress.work("opening its store", open_own(&config)).await?;
@@ -174,7 +181,8 @@ impl Node {
         own: Option<OwnStore>,
         exclusive: bool,
     ) -> Result<Node, StartError> {
-        let NodeSockets { address, advertised, internal, .. } = sockets;
+        let NodeSockets { address, advertised, internal, transport, .. } = sockets;
+        let net = net.with_transport(transport);
         bootstrap::started(NodeId(config.server_id), address.port());
         if let Some(http) = &client_server.http {
             bootstrap::http(NodeId(config.server_id), &http.url());
@@ -282,7 +290,7 @@ impl Node {
         let tables = ClusterTables(Arc::downgrade(&context));
         context.as_server().queries.context().table_owners.get_or_init(|| Box::new(tables));
         let forwarded_calls = Arc::new(ForwardedCalls::new(context.clone()));
-        let internal = membership.listen(&context, forwarded_calls);
+        let internal = membership.listen(&context, client_server.node_transport.clone(), forwarded_calls);
         let joined = membership.join(
             &context.bootstrap,
             &context.ownership,
@@ -490,7 +498,7 @@ mod tests {
 
     #[test]
     fn start_future_is_smaller_than_16_kib() {
-        let start = Node::start_alone(NodeConfig::default(), None);
+        let start = Node::start_alone(NodeConfig::default(), None, None);
         let size = std::mem::size_of_val(&start);
         assert!(size < 16 * 1024, "{size} bytes");
     }

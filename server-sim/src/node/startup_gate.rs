@@ -20,6 +20,7 @@ use crate::node_state::config::NodeConfig;
 use crate::node_state::context::NodeContext;
 use crate::postgres::{PostgresContext, PostgresPort};
 use crate::store::background;
+use crate::tls::InternalTransport;
 use futures::future::{BoxFuture, Either};
 use hstream_streams::status::status;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
@@ -60,6 +61,8 @@ pub(super) struct ClientServer {
     pub(super) server: Serving,
     pub(super) http: Option<HttpPort>,
     pub(super) postgres: Option<PostgresPort>,
+    /// Opens the connections to and from other nodes. The HTTP port reports their numbers.
+    pub(super) node_transport: Arc<InternalTransport>,
     /// Limits on client calls.
     pub(super) calls: CallLimits,
     pub(super) connections: Arc<PermitPool>,
@@ -104,6 +107,7 @@ impl ClientServer {
                 max_body: max_request_bytes,
                 call_counts: call_counts.clone(),
                 expiry,
+                node_transport: sockets.transport.clone(),
             };
             HttpPort::open(socket, context, stop.clone())
         });
@@ -136,6 +140,7 @@ impl ClientServer {
             server,
             http,
             postgres,
+            node_transport: sockets.transport.clone(),
             calls,
             connections,
             accept_queue: sender,

@@ -5,24 +5,17 @@
 
 use super::error::TlsError;
 use super::files::TlsFiles;
-use hstreamdb_proto::parse::encoding;
+use super::pem::{PemFile, provider};
 use parking_lot::{Mutex, RwLock};
-use std::fmt::Debug;
-use std::path::Path;
 use std::sync::Arc;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::client::danger::HandshakeSignatureValid;
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
-use tokio_rustls::rustls::pki_types::pem::{Error as PemError, PemObject as _};
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
+use tokio_rustls::rustls::pki_types::{CertificateDer, UnixTime};
 use tokio_rustls::rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use tokio_rustls::rustls::server::{
-    ClientHello, NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier,
-};
+use tokio_rustls::rustls::server::{ClientHello, NoServerSessionStorage, ResolvesServerCert};
 use tokio_rustls::rustls::sign::CertifiedKey;
 use tokio_rustls::rustls::{
-    DigitallySignedStruct, DistinguishedName, Error as RustlsError, RootCertStore, ServerConfig,
-    SignatureScheme,
+    DigitallySignedStruct, DistinguishedName, Error as RustlsError, ServerConfig, SignatureScheme,
 };
 
 /// The loaded TLS files of a node, shared by its listeners.
@@ -35,17 +28,11 @@ pub(crate) struct Certificates {
     authorities: Option<Arc<Current<dyn ClientCertVerifier>>>,
 }
 
-#[derive(PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq)]
 struct Contents {
-    key: Vec<u8>,
-    certificate: Vec<u8>,
-    client_authorities: Option<Vec<u8>>,
-}
-
-impl Debug for Contents {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Contents").finish_non_exhaustive()
-    }
+    key: PemFile,
+    certificate: PemFile,
+    client_authorities: Option<PemFile>,
 }
 
 /// A value that can be swapped while it is in use.
@@ -69,8 +56,8 @@ impl Certificates {
     /// A one-sentence message with the flag of the unusable file and the reason.
     pub(crate) fn read(files: &TlsFiles) -> Result<Certificates, TlsError> {
         let contents = Contents::read(files)?;
-        let key = Arc::new(Current(RwLock::new(contents.key(files)?)));
-        let authorities = contents.authorities(files)?;
+        let key = Arc::new(Current(RwLock::new(contents.key()?)));
+        let authorities = contents.authorities()?;
         let authorities = authorities.map(|authorities| Arc::new(Current(RwLock::new(authorities))));
         Ok(Certificates { files: files.clone(), contents: Mutex::new(contents), key, authorities })
     }
@@ -85,8 +72,8 @@ impl Certificates {
         if *contents == new {
             return Ok(false);
         }
-        let key = new.key(&self.files)?;
-        let authorities = new.authorities(&self.files)?;
+        let key = new.key()?;
+        let authorities = new.authorities()?;
         self.key.set(key);
         if let (Some(current), Some(authorities)) = (&self.authorities, authorities) {
             current.set(authorities);
@@ -142,65 +129,22 @@ impl Certificates {
 impl Contents {
     fn read(files: &TlsFiles) -> Result<Contents, TlsError> {
         Ok(Contents {
-            certificate: read("--tls-cert-path", &files.certificate)?,
-            key: read("--tls-key-path", &files.key)?,
+            certificate: PemFile::read("--tls-cert-path", &files.certificate)?,
+            key: PemFile::read("--tls-key-path", &files.key)?,
             client_authorities: match &files.client_authorities {
                 None => None,
-                Some(path) => Some(read("--tls-ca-path", path)?),
+                Some(path) => Some(PemFile::read("--tls-ca-path", path)?),
             },
         })
     }
 
-    fn key(&self, files: &TlsFiles) -> Result<Arc<CertifiedKey>, TlsError> {
-        let chain = certificates("--tls-cert-path", &files.certificate, &self.certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(&self.key).map_err(|error| match error {
-            PemError::NoItemsFound => wrong("--tls-key-path", &files.key, "it holds no private key"),
-            error => wrong("--tls-key-path", &files.key, &error.to_string()),
-        })?;
-        let key = CertifiedKey::from_der(chain, key, &provider()).map_err(|error| match error {
-            RustlsError::InconsistentKeys(_) => TlsError(format!(
-                "the key in --tls-key-path {} does not belong to the certificate in --tls-cert-path {}",
-                files.key.display(),
-                files.certificate.display()
-            )),
-            error => wrong("--tls-cert-path", &files.certificate, &error.to_string()),
-        })?;
-        Ok(Arc::new(key))
+    fn key(&self) -> Result<Arc<CertifiedKey>, TlsError> {
+        self.certificate.with_key(&self.key)
     }
 
-    fn authorities(&self, files: &TlsFiles) -> Result<Option<Arc<dyn ClientCertVerifier>>, TlsError> {
-        const FLAG: &str = "--tls-ca-path";
-        let (Some(path), Some(text)) = (&files.client_authorities, &self.client_authorities) else {
-            return Ok(None);
-        };
-        let mut roots = RootCertStore::empty();
-        for authority in certificates(FLAG, path, text)? {
-            roots.add(authority).map_err(|error| wrong(FLAG, path, &error.to_string()))?;
-        }
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider()).build();
-        Ok(Some(verifier.map_err(|error| wrong(FLAG, path, &error.to_string()))?))
+    fn authorities(&self) -> Result<Option<Arc<dyn ClientCertVerifier>>, TlsError> {
+        self.client_authorities.as_ref().map(PemFile::client_verifier).transpose()
     }
-}
-
-fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
-}
-
-fn certificates(flag: &str, path: &Path, text: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text).collect();
-    match certificates {
-        Ok(found) if found.is_empty() => Err(wrong(flag, path, "it holds no certificate")),
-        Ok(found) => Ok(found),
-        Err(error) => Err(wrong(flag, path, &error.to_string())),
-    }
-}
-
-fn read(flag: &str, path: &Path) -> Result<Vec<u8>, TlsError> {
-    std::fs::read(path).map(encoding::to_utf8).map_err(|error| wrong(flag, path, &error.to_string()))
-}
-
-fn wrong(flag: &str, path: &Path, reason: &str) -> TlsError {
-    TlsError(format!("cannot use {flag} {}: {reason}; it must be a PEM file", path.display()))
 }
 
 /// Presents the current certificate.

@@ -1,6 +1,7 @@
 //! Reports when the certificates of a node expire, and warns beforehand.
 
 use super::certificates::Certificates;
+use super::internal::NodeCertificates;
 use chrono::{DateTime, SecondsFormat, Utc};
 use hstreamdb_proto::parse::encoding;
 use std::collections::HashMap;
@@ -33,6 +34,11 @@ pub(crate) struct Role {
 const SERVER: Role = Role { label: "server", flag: "--tls-cert-path", consequence: "clients cannot connect" };
 const STORE: Role =
     Role { label: "store", flag: "--store-tls-cert-path", consequence: "the node cannot reconnect to NATS" };
+const INTERNAL: Role = Role {
+    label: "internal",
+    flag: "--internal-tls-cert-path",
+    consequence: "the node cannot reconnect to other nodes",
+};
 
 /// The validity period of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,6 +76,8 @@ pub(crate) struct CertificateExpiry {
     pub(crate) server: Option<Arc<Certificates>>,
     /// The file with the client certificate for NATS.
     pub(crate) store: Option<PathBuf>,
+    /// Those for other nodes.
+    pub(crate) internal: Option<Arc<NodeCertificates>>,
 }
 
 impl CertificateExpiry {
@@ -80,13 +88,14 @@ impl CertificateExpiry {
             let text = encoding::to_utf8(std::fs::read(path).ok()?);
             Validity::of_chain(&CertificateDer::pem_slice_iter(&text).flatten().collect::<Vec<_>>())
         });
-        let found = [(SERVER, server), (STORE, store)];
+        let internal = self.internal.as_ref().and_then(|node| Validity::of_chain(&node.presented().cert));
+        let found = [(SERVER, server), (STORE, store), (INTERNAL, internal)];
         found.into_iter().filter_map(|(role, validity)| Some((role, validity?))).collect()
     }
 
     /// Logs warnings about certificates that expire soon, until the node stops.
     pub(crate) async fn warn(self, stop: CancellationToken) {
-        if self.server.is_none() && self.store.is_none() {
+        if self.server.is_none() && self.store.is_none() && self.internal.is_none() {
             return;
         }
         let mut warned = HashMap::new();
@@ -131,7 +140,7 @@ mod tests {
             params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem()
         };
         let file = tempfile::NamedTempFile::new().unwrap();
-        let expiry = CertificateExpiry { server: None, store: Some(file.path().to_owned()) };
+        let expiry = CertificateExpiry { server: None, store: Some(file.path().to_owned()), internal: None };
         assert!(expiry.read().is_empty());
         std::fs::write(&file, pem(2060) + &pem(2031)).unwrap();
         let [(role, validity)] = expiry.read()[..] else { panic!("one chain") };

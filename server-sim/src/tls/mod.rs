@@ -1,19 +1,24 @@
-//! Server-side TLS: the server certificate and client certificate verification.
+//! TLS for clients and between nodes: the certificates, their verification and their expiry.
 
 mod certificates;
 mod error;
 mod expiry;
 mod files;
 mod http_acceptor;
+mod internal;
+mod pem;
 
 pub(crate) use certificates::Certificates;
 pub use error::TlsError;
 pub(crate) use expiry::CertificateExpiry;
 pub use files::TlsFiles;
 pub(crate) use http_acceptor::{HttpAcceptor, admit_webhook_senders};
+pub(crate) use internal::{InternalTls, InternalTlsMode, InternalTransport, NodeCertificates};
 
 use tokio_rustls::TlsAcceptor;
 
+/// First byte of every TLS handshake.
+pub(crate) const TLS_HANDSHAKE: u8 = 0x16;
 /// The ALPN protocols of gRPC listeners.
 pub(crate) const GRPC: &[&[u8]] = &[b"h2"];
 /// The ALPN protocols of the PostgreSQL port.

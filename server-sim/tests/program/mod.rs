@@ -1,7 +1,7 @@
 //! Tests of the real binary: start-up, error messages, signals, and durability after SIGKILL.
 #![cfg(unix)]
 
-mod configurations;
+pub mod configurations;
 #[cfg(target_os = "linux")]
 mod hangup;
 mod http_manual;

@@ -6,6 +6,7 @@ mod annotations;
 mod attempts;
 mod cancellations_and_indexes;
 mod corrections;
+mod internal_tls;
 mod management;
 mod moving;
 mod named_producers;

@@ -58,7 +58,7 @@ impl Peers {
             .initial_connection_window_size(CONNECTION_WINDOW)
             .http2_keep_alive_interval(KEEPALIVE)
             .keep_alive_timeout(KEEPALIVE_TIMEOUT);
-        let channel = endpoint.connect_with_connector_lazy(self.net.connector());
+        let channel = endpoint.connect_with_connector_lazy(self.net.node_connector(address));
         if channels.len() >= MAX_CHANNELS {
             // Most entries are stale addresses. Calls in progress keep their connections.
             channels.clear();

@@ -10,6 +10,7 @@ use crate::preface::Preface;
 use bytes::Bytes;
 use hstream_cluster::listener::ListenerKey;
 pub use hstream_cluster::net::Peer;
+use hstream_cluster::net::internal::{NodeStream, NodeTransport};
 use hstream_cluster::net::{Listener, Socket};
 use hstream_store::background;
 use std::future::Future as _;
@@ -82,6 +83,12 @@ impl Acceptor {
         permit
     }
 
+    /// Like [`ListenSocket::serve`], for the internal port.
+    #[doc(hidden)]
+    pub async fn serve_nodes(self: Arc<Self>, socket: Listener, transport: Arc<dyn NodeTransport>) {
+        serve(socket, None, Handshake::Node(transport), self).await;
+    }
+
     /// Returns the permit pool that limits connections.
     pub fn permits(&self) -> Arc<PermitPool> {
         self.room.clone()
@@ -97,44 +104,61 @@ impl Acceptor {
 impl ListenSocket {
     /// Accepts connections until the receiver of opened connections is dropped.
     pub async fn serve(self, threshold: Arc<Acceptor>) {
-        let closed = threshold.clone();
-        tokio::select! {
-            () = self.accept(threshold) => {}
-            () = closed.opened.closed() => {}
-        }
+        let handshake = self.tls.map_or(Handshake::None, Handshake::Tls);
+        serve(self.socket, self.key, handshake, threshold).await;
     }
+}
 
-    async fn accept(&self, threshold: Arc<Acceptor>) {
-        loop {
-            let (socket, address) = self.socket.accept().await;
-            // Close the socket so that the client fails fast instead of waiting in the backlog.
-            let Some(room) = threshold.admit() else { continue };
-            let peer = Peer { address, listener: self.key.clone(), close: CancellationToken::new() };
-            background::spawn(open(socket, peer, self.tls.clone(), room, threshold.clone()));
-        }
+/// The step between accepting a socket and reading the preface.
+#[derive(Clone)]
+enum Handshake {
+    None,
+    Tls(TlsAcceptor),
+    Node(Arc<dyn NodeTransport>),
+}
+
+impl Handshake {
+    /// Returns `None` if the connection is refused, and the reason has been logged.
+    async fn run(self, socket: Socket) -> io::Result<Option<Transport>> {
+        Ok(match self {
+            Handshake::None => Some(Transport::Plain(socket)),
+            Handshake::Tls(acceptor) => Some(Transport::Tls(Box::new(acceptor.accept(socket).await?))),
+            Handshake::Node(transport) => transport.accept(socket).await?.map(Transport::Node),
+        })
+    }
+}
+
+async fn serve(listener: Listener, key: Option<ListenerKey>, handshake: Handshake, threshold: Arc<Acceptor>) {
+    loop {
+        let (socket, address) = tokio::select! {
+            accepted = listener.accept() => accepted,
+            () = threshold.opened.closed() => return,
+        };
+        // Close the socket so that the client fails fast instead of waiting in the backlog.
+        let Some(room) = threshold.admit() else { continue };
+        let peer = Peer { address, listener: key.clone(), close: CancellationToken::new() };
+        background::spawn(open(socket, peer, handshake.clone(), room, threshold.clone()));
     }
 }
 
 async fn open(
     socket: Socket,
     peer: Peer,
-    tls: Option<TlsAcceptor>,
+    handshake: Handshake,
     room: OwnedSemaphorePermit,
     threshold: Arc<Acceptor>,
 ) {
     let address = peer.address;
-    let handshake = async {
-        let mut transport = match tls {
-            None => Transport::Plain(socket),
-            Some(acceptor) => Transport::Tls(Box::new(acceptor.accept(socket).await?)),
-        };
+    let opening = async {
+        let Some(mut transport) = handshake.run(socket).await? else { return Ok(None) };
         let preface = Preface::read(&mut transport).await?;
-        Ok::<_, io::Error>((transport, preface))
+        Ok::<_, io::Error>(Some((transport, preface)))
     };
     let refusal = tokio::select! {
         () = threshold.opened.closed() => return,
-        outcome = tokio::time::timeout(threshold.opening, handshake) => match outcome {
-            Ok(Ok((transport, preface))) => {
+        outcome = tokio::time::timeout(threshold.opening, opening) => match outcome {
+            Ok(Ok(None)) => return,
+            Ok(Ok(Some((transport, preface)))) => {
                 let connection = Connection::new(transport, preface, peer, Some(room));
                 // Fails only when the node is stopping.
                 let _ = threshold.opened.send(Ok(connection)).await;
@@ -155,6 +179,8 @@ enum Transport {
     /// An in-process connection.
     Inside(DuplexStream),
     Tls(Box<TlsStream<Socket>>),
+    /// A connection from another node.
+    Node(Box<dyn NodeStream>),
 }
 
 macro_rules! on_transport {
@@ -165,6 +191,10 @@ macro_rules! on_transport {
                 $call
             }
             Transport::Inside($stream) => {
+                let $stream = Pin::new($stream);
+                $call
+            }
+            Transport::Node($stream) => {
                 let $stream = Pin::new($stream);
                 $call
             }
@@ -204,6 +234,7 @@ impl AsyncWrite for Transport {
             Transport::Plain(stream) => stream.is_write_vectored(),
             Transport::Inside(stream) => stream.is_write_vectored(),
             Transport::Tls(stream) => stream.is_write_vectored(),
+            Transport::Node(stream) => stream.is_write_vectored(),
         }
     }
 

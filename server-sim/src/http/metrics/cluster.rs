@@ -1,4 +1,4 @@
-//! Metrics for cluster membership, gossip and this node's lease.
+//! Metrics for cluster membership, gossip, the connections between nodes and this node's lease.
 
 use super::page::Page;
 use super::snapshot::Snapshot;
@@ -64,7 +64,28 @@ pub(super) fn write(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
         "Lifeguard's measure of this node's own delays: 0 is healthy; the higher it is, the slower the node suspects others.",
         gossip.swim.local_health,
     )?;
+    connections(snapshot, page)?;
     lease(snapshot, page)
+}
+
+fn connections(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
+    let transport = &snapshot.node_transport;
+    let kinds = [("tls", &transport.tls), ("plaintext", &transport.plaintext)];
+    page.gauges(
+        "hstream_internal_connections",
+        "Open connections to and from other nodes, by transport: tls or plaintext.",
+        kinds.map(|(name, connections)| ([("transport", name)], connections.open())),
+    )?;
+    page.counters(
+        "hstream_internal_connections_opened_total",
+        "Connections to and from other nodes that were opened, by transport.",
+        kinds.map(|(name, connections)| ([("transport", name)], connections.opened())),
+    )?;
+    page.counter(
+        "hstream_internal_handshake_failures_total",
+        "Connections to and from other nodes that failed because of a certificate, or because TLS is required.",
+        transport.failures(),
+    )
 }
 
 fn lease(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {

@@ -32,9 +32,11 @@ pub fn file_for(setting: &str) -> Option<String> {
     Some(match setting {
         "token-path" => TOKEN.to_owned(),
         "gossip-key-path" => GOSSIP_KEY.to_owned(),
-        "tls-ca-path" | "store-tls-ca-path" => CERTIFICATES.authority.clone(),
-        "tls-cert-path" | "store-tls-cert-path" => CERTIFICATES.certificate.clone(),
-        "tls-key-path" | "store-tls-key-path" => CERTIFICATES.key.clone(),
+        "tls-ca-path" | "store-tls-ca-path" | "internal-tls-ca-path" => CERTIFICATES.authority.clone(),
+        "tls-cert-path" | "store-tls-cert-path" | "internal-tls-cert-path" => {
+            CERTIFICATES.certificate.clone()
+        }
+        "tls-key-path" | "store-tls-key-path" | "internal-tls-key-path" => CERTIFICATES.key.clone(),
         "store-credentials-path" => NATS_ACCOUNT.new_user().unwrap(),
         _ => return None,
     })

@@ -46,7 +46,8 @@ const WITH_SEVERAL_NODES: &[&str] =
 const ON_THREE_NATS_PEERS: &[&str] = &[
     "--store nats://nats --store-replicas 2 --log-level warning",
     "--store nats://nats --stream-replicas 2 --min-stream-replicas 2 --seed-nodes hs-1,hs-2 --auto-init \
-     --gossip-key-path gossip.key",
+     --gossip-key-path gossip.key --internal-tls require --internal-tls-ca-path ca.pem \
+     --internal-tls-cert-path cert.pem --internal-tls-key-path key.pem",
 ];
 
 const ON_NATS_WITH_TLS_AND_ACCOUNTS: &str = "--store tls://nats --store-credentials-path user.creds \

@@ -153,7 +153,7 @@ impl SyncClient {
         let unusable = |error: tonic::transport::Error| SyncError::Absent(reason(&error));
         let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(unusable)?;
         let channel = within(HANDSHAKE_TIMEOUT, async {
-            endpoint.connect_with_connector(self.net.connector()).await.map_err(unusable)
+            endpoint.connect_with_connector(self.net.node_connector(address)).await.map_err(unusable)
         });
         Ok(NodeClient::new(channel.await?).max_decoding_message_size(MAX_PUSH_PULL_BYTES))
     }

@@ -7,6 +7,8 @@ mod address;
 mod connector;
 mod datagrams;
 pub mod descriptors;
+#[doc(hidden)]
+pub mod internal;
 mod listener;
 mod peer;
 mod socket;
@@ -20,6 +22,7 @@ pub use listener::Listener;
 pub use peer::Peer;
 pub use socket::Socket;
 
+use internal::NodeTransport;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -32,6 +35,7 @@ const MAX_BIND_ATTEMPTS: usize = 64;
 #[derive(Debug, Clone, Default)]
 pub struct Net {
     switch: Arc<Switch>,
+    transport: Option<Arc<dyn NodeTransport>>,
 }
 
 impl Net {
