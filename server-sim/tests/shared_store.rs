@@ -126,14 +126,13 @@ async fn works_on_all(ports: &[u16]) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn processes_with_the_same_seeds_over_one_store_are_a_cluster() {
-    let url = url();
+/// Starts three nodes as processes, and waits until they run.
+async fn start_processes(url: &str) -> Vec<ServerProcess> {
     let internal: Vec<u16> = (0..3).map(|_| free_port()).collect();
     let seeds: Vec<String> = internal.iter().map(|port| format!("127.0.0.1:{port}")).collect();
     let starting = internal.iter().enumerate().map(|(n, internal)| {
         let mut options = ServerOptions::new("/nowhere/at/all");
-        options.store = Store::At(url.clone());
+        options.store = Store::At(url.to_owned());
         options.internal_port = *internal;
         options.flags = vec![
             "--seed-nodes".into(),
@@ -146,13 +145,25 @@ async fn processes_with_the_same_seeds_over_one_store_are_a_cluster() {
     });
     let processes = futures::future::join_all(starting).await;
     let processes: Vec<ServerProcess> = processes.into_iter().map(|done| done.unwrap().unwrap()).collect();
-    let ports: Vec<u16> = processes.iter().map(ServerProcess::port).collect();
-    let mut client = connect(ports[0]).await;
-    poll("all nodes run", async || {
-        let nodes = client.describe_cluster(()).await.unwrap().into_inner().server_nodes_status;
-        nodes.len() == 3 && nodes.iter().all(|node| node.state == NodeState::Running as i32)
+    sees(&processes[0], NodeState::Running, 3).await;
+    processes
+}
+
+/// Waits until a node sees this many nodes in a state.
+async fn sees(node: &ServerProcess, state: NodeState, count: usize) {
+    let mut client = connect(node.port()).await;
+    poll(&format!("{count} nodes are {state:?}"), async || {
+        let Ok(described) = client.describe_cluster(()).await else { return false };
+        let nodes = described.into_inner().server_nodes_status;
+        nodes.iter().filter(|node| node.state == state as i32).count() == count
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn processes_with_the_same_seeds_over_one_store_are_a_cluster() {
+    let processes = start_processes(&url()).await;
+    let ports: Vec<u16> = processes.iter().map(ServerProcess::port).collect();
     works_on_all(&ports).await;
 }
 
@@ -163,4 +174,55 @@ async fn nodes_of_one_process_use_the_shared_store() {
     let process = tokio::task::spawn_blocking(move || ServerProcess::start(&options)).await.unwrap().unwrap();
     works_on_all(process.ports()).await;
     assert!(!Path::new("/nowhere").exists());
+}
+
+mod extended {
+    use super::*;
+    use hstreamdb::{Record, StreamOptions, SubscriptionOptions};
+
+    /// On a machine that lacks CPU, all leases expire, and the nodes declare each other dead.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "waits for leases and failure detection"]
+    async fn cluster_serves_again_after_all_nodes_and_peers_have_stalled() {
+        let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::for_nodes() }).unwrap();
+        let nodes = start_processes(&nats.store_url("stalled")).await;
+        let client = hstreamdb::Client::connect(&nodes[0].url()).await.unwrap();
+        client.create_stream("s", StreamOptions::new()).await.unwrap();
+        client.create_subscription("sub", "s", SubscriptionOptions::new()).await.unwrap();
+        let producer = client.producer("s").build().await.unwrap();
+        let consumer = client.consumer("sub").start().await.unwrap();
+        let deliver = async |payload: &'static str| {
+            producer.append(Record::raw(payload)).await.unwrap().await.unwrap();
+            loop {
+                let batch = consumer.next_batch().await.unwrap().unwrap();
+                consumer.ack_batch(&batch).unwrap();
+                if batch.records().unwrap().iter().any(|record| record.payload == payload) {
+                    return;
+                }
+            }
+        };
+        tokio::time::timeout(DEADLINE, deliver("before")).await.unwrap();
+
+        for peer in 0..3 {
+            nats.pause(peer).unwrap();
+        }
+        sees(&nodes[0], NodeState::Unavailable, 3).await;
+        for node in &nodes {
+            node.pause().unwrap();
+        }
+        for node in &nodes {
+            node.resume().unwrap();
+            sees(node, NodeState::Dead, 2).await;
+            node.pause().unwrap();
+        }
+
+        for (peer, node) in nodes.iter().enumerate() {
+            nats.resume(peer).unwrap();
+            node.resume().unwrap();
+        }
+        for node in &nodes {
+            sees(node, NodeState::Running, 3).await;
+        }
+        tokio::time::timeout(DEADLINE, deliver("after")).await.unwrap();
+    }
 }
