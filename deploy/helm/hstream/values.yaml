@@ -117,6 +117,17 @@ tls:
     # Additional names for the certificate, besides those of the Service, the nodes and `outside`.
     names: []
 
+# TLS inside the release: between nodes, from nodes and backups to the chart's NATS peers, and between those peers. Default: none.
+# Set secret or certManager. In a running release this needs the steps of docs/guides/operations/kubernetes.md.
+internalTls:
+  # Secret with tls.crt, tls.key and ca.crt. Every certificate of that CA admits a node, so use the CA for nothing else.
+  secret: ""
+  # Lets cert-manager create a CA for this release, and issue and renew the certificate.
+  certManager: false
+  # require  nodes refuse plaintext from each other
+  # prefer   nodes also accept it, so that those on an external store can turn TLS on or off one at a time
+  mode: require
+
 # Access for clients outside Kubernetes. Default: none.
 outside:
   # LoadBalancer  one per node; nodes advertise POD-0.DOMAIN:port, POD-1.DOMAIN:port and so on
@@ -208,10 +219,19 @@ antiAffinity:
   # preferred  pods of the same component run on different machines if possible
   # required   a pod stays pending until it has a machine of its own
   type: preferred
+# These four apply to all pods.
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 podAnnotations: {}
+
+# Changes to the pods of one component, in Kubernetes syntax. Each overlay can have the `metadata` and `spec` of the pod, and its main
+# `container`. docs/reference/server/kubernetes.md says how they are merged.
+overlays:
+  nodes: {}
+  nats: {}
+  # The backup Jobs, the Job that binds their claim, and the pod of `helm test`.
+  jobs: {}
 
 # The address that all processes listen on. Use "::" if pods have IPv6 addresses.
 bindAddress: 0.0.0.0

@@ -90,11 +90,20 @@ class Container:
     def tail(self, lines: int = 30) -> str:
         return "\n".join(self.text().splitlines()[-lines:])
 
+    def execute(self, command: List[str]) -> None:
+        """Runs another command in the container, which must succeed."""
+        (first,) = self._first_process()
+        user = [f"--setuid={self.spec.user}", f"--setgid={self.spec.user}"]
+        enter = ["nsenter", f"--target={first}", "--mount", "--pid", "--net", "--root", "--wd", *user]
+        subprocess.run(enter + command, env={"PATH": PATH, **self.spec.environment}, check=True, timeout=60)
+
     def _signal(self, number: signal.Signals) -> None:
-        # `unshare` waits for the first process of the container, which is its only child, and passes no signals on.
-        children = Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children").read_text()
-        for child in children.split():
-            os.kill(int(child), number)
+        for first in self._first_process():
+            os.kill(int(first), number)
+
+    def _first_process(self) -> List[str]:
+        """Its id, unless it has ended. It is the only child of `unshare`, which passes no signals on."""
+        return Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children").read_text().split()
 
 
 def _script(spec: ContainerSpec) -> str:

@@ -45,6 +45,12 @@ class Kubernetes:
         self._objects = kept + objects
         self._machine.links = service_links([each for each in self._objects if each["kind"] == "Service"])
 
+    def update_secret(self, new: Object) -> None:
+        """Changes a Secret, also in the running pods that have mounted it."""
+        self.find("Secret", new["metadata"]["name"])["data"] = new["data"]
+        for pod in self.pods.values():
+            pod.update_secrets()
+
     def find(self, kind: str, name: str) -> Object:
         (found,) = (each for each in self._objects if each["kind"] == kind and each["metadata"]["name"] == name)
         return found

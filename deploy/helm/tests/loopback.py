@@ -43,11 +43,13 @@ class Loopback:
         self._resources.callback(process.kill)
         return process
 
-    def start_nats(self, password: str) -> str:
-        """Starts one NATS server and returns its address."""
+    def start_nats(self, password: str, tls: Path | None) -> str:
+        """Starts one NATS server and returns its address. `tls` is a folder with `tls.crt` and `tls.key`."""
         address, config = f"{HOST}:{self.reserve_port()}", self.folder / "nats.conf"
         login = {"user": "hstream", "password": password}
         settings = {"listen": address, "max_payload": 8 << 20, "jetstream": {"store_dir": "nats"}}
+        if tls:
+            settings["tls"] = {"cert_file": str(tls / "tls.crt"), "key_file": str(tls / "tls.key")}
         config.write_text(json.dumps({**settings, "authorization": login}), encoding="utf-8")
         self.start("nats", [os.environ["HSTREAM_NATS_SERVER"], "--config", str(config)], {})
         return address
@@ -84,7 +86,7 @@ class Node:
         environment = self._below_root(self._environment)
         environment.update(HSTREAM_CONFIG_PATH=str(self._config_path), HSTREAM_ADVERTISED_ADDRESS=HOST)
         if "HSTREAM_STORE" in environment:
-            environment["HSTREAM_STORE"] = f"nats://{store}/{environment['HSTREAM_STORE'].rpartition('/')[2]}"
+            environment["HSTREAM_STORE"] = re.sub(r"(?<=://).*(?=/)", store, environment["HSTREAM_STORE"])
             environment["HSTREAM_SEED_NODES"] = ",".join(f"{HOST}:{node.internal_port}" for node in nodes)
         arguments = [re.sub(r"hstream://[\w.-]+:\d+$", self._outside_address, word) for word in self._arguments()]
         self._process = self._loopback.start(self.name, [os.environ["HSTREAM_SERVER_BINARY"], *arguments], environment)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shutil
+import tempfile
 from base64 import b64decode
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -37,9 +38,10 @@ class Pod:
         self.name, self.address, self.spec = pod["metadata"]["name"], address, pod["spec"]
         self.labels: Dict[str, str] = pod["metadata"]["labels"]
         self._pod, self._find, self._folder, self._machine = pod, find, folder, machine
+        self._claims = claims
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
-        self._volumes = {each["name"]: self._volume(each, claims) for each in self.spec.get("volumes", [])}
+        self._volumes = {each["name"]: self._volume(each) for each in self.spec.get("volumes", [])}
         for first in self.spec.get("initContainers", []):
             started = self._start(first)
             assert started.wait(60) == 0, started.text()
@@ -64,8 +66,17 @@ class Pod:
         return text in self.container.text()
 
     def stop(self) -> int:
-        """Sends SIGTERM and waits for the grace period. Returns the exit code."""
+        """Runs the preStop hook, sends SIGTERM and waits for the grace period. Returns the exit code."""
+        hook = self._description.get("lifecycle", {}).get("preStop")
+        if hook:
+            self.container.execute(hook["exec"]["command"])
         return self.container.terminate(self.spec.get("terminationGracePeriodSeconds", 30))
+
+    def update_secrets(self) -> None:
+        """Gives the mounted Secrets their current contents."""
+        for volume in self.spec["volumes"]:
+            if "secret" in volume:
+                self._volume(volume)
 
     def _start(self, container: Object) -> Container:
         security = {**self.spec.get("securityContext", {}), **container.get("securityContext", {})}
@@ -102,11 +113,11 @@ class Pod:
         read_only = mount.get("readOnly", False) or "configMap" in volume or "secret" in volume
         return Mount(source, mount["mountPath"], read_only)
 
-    def _volume(self, volume: Object, claims: Path) -> Path:
+    def _volume(self, volume: Object) -> Path:
         group = self.spec.get("securityContext", {}).get("fsGroup", 0)
         folder = self._folder / volume["name"]
         if "persistentVolumeClaim" in volume:
-            folder = claims / volume["persistentVolumeClaim"]["claimName"]
+            folder = self._claims / volume["persistentVolumeClaim"]["claimName"]
         folder.mkdir(parents=True, exist_ok=True)
         if "configMap" in volume:
             contents = {k: v.encode() for k, v in self._find("ConfigMap", volume["configMap"]["name"])["data"].items()}
@@ -125,11 +136,18 @@ class Pod:
 
 
 def _fill(folder: Path, contents: Dict[str, bytes], items: Any, mode: int, group: int) -> None:
+    """Replaces all files at once: they are links through `..data`, which is a link to the current version."""
+    version = Path(tempfile.mkdtemp(prefix="..", dir=folder))
+    version.chmod(0o755)
     for item in items or [{"key": key, "path": key} for key in contents]:
-        file = folder / item["path"]
+        file = version / item["path"]
         file.write_bytes(contents[item["key"]])
         shutil.chown(file, 0, group)
         file.chmod(mode | (0o440 if group else 0))
+        if not (folder / item["path"]).is_symlink():
+            (folder / item["path"]).symlink_to(f"..data/{item['path']}")
+    (folder / "..next").symlink_to(version.name)
+    (folder / "..next").replace(folder / "..data")
 
 
 def environment_of(container: Object, metadata: Object, address: str, find: Find) -> Dict[str, str]:

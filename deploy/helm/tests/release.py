@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from functools import reduce
+from operator import getitem
 from pathlib import Path
 from typing import Any, Dict, Iterator, List, Optional
 
@@ -39,3 +41,13 @@ class Release:
 
     def names(self, kind: str) -> List[str]:
         return sorted(each["metadata"]["name"] for each in self.of_kind(kind))
+
+    def pods(self) -> Dict[str, Object]:
+        """Every pod and pod template, by the kind and name of its object, as `StatefulSet/hstream`."""
+        paths = {"Pod": [], "StatefulSet": ["spec", "template"], "Job": ["spec", "template"]}
+        paths["CronJob"] = ["spec", "jobTemplate", "spec", "template"]
+        return {
+            f"{kind}/{each['metadata']['name']}": reduce(getitem, path, each)
+            for kind, path in paths.items()
+            for each in self.of_kind(kind)
+        }

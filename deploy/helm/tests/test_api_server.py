@@ -8,11 +8,12 @@ from typing import Any, Dict, Iterator, List
 import helm_python as helm
 import pytest
 from api_server import ApiServer, Namespace
-from release import CHART
+from release import CHART, Release
 
 Object = Dict[str, Any]
 EXTERNAL = {"store": {"type": "external", "external": {"url": "nats://nats.example.com"}}}
 VOLUME = {"replicaCount": 1, "store": {"type": "volume"}}
+TLS = {"internalTls": {"secret": "internal"}}
 BACKUP = {"backup": {"schedule": "15 2 * * *"}}
 
 
@@ -94,6 +95,10 @@ def size(of_peer: str) -> Object:
         ({}, {"existingSecret": "hstream"}, "Helm would delete it"),
         ({}, {"existingSecret": "other"}, "the Secret other does not have the same password"),
         ({}, {"nats": {"passwordKeys": ["second"]}}, "Upgrade step by step"),
+        ({}, TLS, "a NATS peer with TLS cannot reach one without"),
+        (TLS, {}, "a NATS peer with TLS cannot reach one without"),
+        (EXTERNAL, {**EXTERNAL, **TLS}, "internalTls.mode: prefer in between"),
+        ({**EXTERNAL, **TLS}, EXTERNAL, "internalTls.mode: prefer in between"),
     ],
     ids=str,
 )
@@ -146,6 +151,48 @@ def test_stopped_nodes_move_to_a_restored_store(release: Installation) -> None:
     assert nodes["replicas"] == 3 and nodes["template"]["spec"]["containers"][0]["env"][-1]["value"].endswith(
         "/restored"
     )
+
+
+def test_tls_is_turned_on_once_nodes_and_peers_are_stopped(release: Installation) -> None:
+    release.install({})
+    for name in ("hstream", "hstream-nats"):
+        assert "stop all pods first" in release.refusal(TLS)
+        release.call("PATCH", f"statefulsets/{name}/scale", {"spec": {"replicas": 0}})
+    release.upgrade(TLS)
+    assert [each["spec"]["replicas"] for each in release.list("statefulsets").values()] == [3, 3]
+
+
+def test_nodes_on_an_external_store_change_to_tls_and_back_through_prefer(release: Installation) -> None:
+    prefer = {"internalTls": {"secret": "internal", "mode": "prefer"}}
+    release.install(EXTERNAL)
+    for step in (prefer, TLS, prefer, {}):
+        release.upgrade({**EXTERNAL, **step})
+
+
+def test_running_pods_change_only_to_a_secret_with_the_same_ca(release: Installation) -> None:
+    for name, authority in (("internal", "one"), ("same", "one"), ("other", "two")):
+        release.call("POST", "secrets", {"metadata": {"name": name}, "stringData": {"ca.crt": authority}})
+    release.install(TLS)
+    assert "other does not have the same ca.crt" in release.refusal({"internalTls": {"secret": "other"}})
+    release.upgrade({"internalTls": {"secret": "same"}})
+
+
+def test_a_resource_quota_admits_init_containers_and_the_test_pod(release: Installation) -> None:
+    quota = {"hard": {"requests.cpu": "20", "requests.memory": "40Gi"}}
+    release.call("POST", "resourcequotas", {"metadata": {"name": "quota"}, "spec": quota})
+    # The controller that would do this does not run.
+    release.call(
+        "PATCH", "resourcequotas/quota/status", {"status": {**quota, "used": dict.fromkeys(quota["hard"], "0")}}
+    )
+    values = {"connectors": {"images": [{"name": "orders", "image": "orders", "path": "/opt/orders"}]}}
+    release.install(values)
+    release.server.wait("a pod is refused", lambda: len(release.list("pods")) == 6)
+    test = Release(values).find("Pod", "hstream-all-nodes-run")
+    release.call("POST", "pods", test)
+
+    del test["spec"]["containers"][0]["resources"]
+    with pytest.raises(urllib.error.HTTPError, match="403"):
+        release.call("POST", "pods", {**test, "metadata": {"name": "unlimited"}})
 
 
 def test_the_secret_is_handed_over_to_its_user(release: Installation) -> None:

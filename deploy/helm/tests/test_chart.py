@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 from pathlib import Path
 from typing import Any, Dict, List
 
@@ -58,13 +59,15 @@ def test_the_schema_knows_every_value_and_no_other() -> None:
         if "properties" not in described:
             return
         assert described["propertyNames"]["enum"] == list(described["properties"]), path
-        assert set(described["properties"]) - {"global"} == set(defaults), path
+        assert set(described["properties"]) == set(defaults), path
         for name, value in defaults.items():
             compare(described["properties"][name], value, f"{path}/{name}")
 
     defaults = values(CHART / "values.yaml")
     # Free sections of a file with a schema of its own.
     defaults["config"] = dict.fromkeys(["hserver", "hstore", "store"])
+    # A parent chart sets these.
+    defaults.update(dict.fromkeys(["global", "enabled"]))
     compare(schema, defaults, "")
 
 
@@ -100,6 +103,15 @@ def test_the_schema_knows_every_value_and_no_other() -> None:
         ({"nats": {"passwordKeys": ["gossip-key"]}}, ["/nats/passwordKeys/0"]),
         ({"outside": {"type": "Ingress"}}, ["/outside/type", "must be one of 'LoadBalancer', 'NodePort'"]),
         ({"tls": {"clientCertificates": True}}, ["Name a Secret with tls.crt, tls.key and ca.crt in tls.secret"]),
+        ({"internalTls": {"secret": "a", "certManager": True}}, ["either secret or certManager"]),
+        ({"internalTls": {"secret": "a"}, "tls": {"secret": "a"}}, ["a Secret and a CA of its own"]),
+        ({"overlays": {"peers": {}}}, ["'peers'", "'nats'"]),
+        ({"overlays": {"nodes": {"env": []}}}, ["'env'", "'container'"]),
+        ({"overlays": {"jobs": {"metadata": {"labels": {"a": True}}}}}, ["/overlays/jobs/metadata/labels/a", "string"]),
+        (
+            {"overlays": {"nats": {"metadata": {"labels": {"app.kubernetes.io/name": "nats"}}}}},
+            ["overlays.nats.metadata.labels", "selects its pods by app.kubernetes.io/name"],
+        ),
         ({"config": {"hserver": {"port": 7000}}}, ["config.hserver.port: the chart sets it"]),
         ({"config": {"hserver": {"tokens": ["x"]}}}, ["config.hserver.tokens", "tokens.secret"]),
         ({"config": {"hserver": {"http-hosts": ["x"]}}}, ["config.hserver.http-hosts", "httpHosts"]),
@@ -131,12 +143,7 @@ def test_scaling_does_not_change_the_pod_template() -> None:
 
 @pytest.mark.parametrize("example", [CHART / "values.yaml", *EXAMPLES], ids=lambda path: path.stem)
 def test_every_pod_fits_the_strictest_policy_of_kubernetes(example: Path) -> None:
-    release = Release(values(example))
-    pods = [each["spec"]["template"]["spec"] for each in release.of_kind("StatefulSet")]
-    pods += [each["spec"] for each in release.of_kind("Pod")]
-    pods += [each["spec"]["template"]["spec"] for each in release.of_kind("Job")]
-    pods += [each["spec"]["jobTemplate"]["spec"]["template"]["spec"] for each in release.of_kind("CronJob")]
-    for pod in pods:
+    for pod in (each["spec"] for each in Release(values(example)).pods().values()):
         assert pod["securityContext"]["runAsNonRoot"] and pod["securityContext"]["runAsUser"] > 0
         assert pod["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}
         assert not pod["enableServiceLinks"] and not pod["automountServiceAccountToken"]
@@ -146,6 +153,30 @@ def test_every_pod_fits_the_strictest_policy_of_kubernetes(example: Path) -> Non
                 "readOnlyRootFilesystem": True,
                 "capabilities": {"drop": ["ALL"]},
             }
+            assert set(container["resources"]["requests"]) == {"cpu", "memory"}, "a resource quota needs both"
+
+
+def test_a_service_mesh_can_skip_every_pod_and_knows_the_internal_ports() -> None:
+    annotations = {"sidecar.istio.io/inject": "false"}
+    release = Release({"backup": {"schedule": "@daily"}, "podAnnotations": annotations})
+    assert len(release.pods()) == 5
+    for pod in release.pods().values():
+        assert annotations.items() <= pod["metadata"]["annotations"].items()
+    assert release.names("Job") != Release({"backup": {"schedule": "@daily"}}).names("Job"), "a Job cannot be changed"
+    ports = [
+        port for name in ("hstream-nodes", "hstream-nats") for port in release.find("Service", name)["spec"]["ports"]
+    ]
+    assert {port["port"] for port in ports if port.get("appProtocol") == "tcp"} == {4222, 6222, 6571}
+
+
+@pytest.mark.parametrize("enabled", [True, False])
+def test_the_chart_is_a_dependency_with_a_condition(enabled: bool, tmp_path: Path) -> None:
+    shutil.copytree(CHART, tmp_path / "charts" / "hstream")
+    dependency = {"name": "hstream", "version": "*", "condition": "hstream.enabled"}
+    parent = {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [dependency]}
+    (tmp_path / "Chart.yaml").write_text(json.dumps(parent), encoding="utf-8")
+    release = Release({"hstream": {"enabled": enabled}}, chart=tmp_path)
+    assert bool(release.names("StatefulSet")) == enabled
 
 
 def test_statefulsets_have_a_disruption_budget_and_anti_affinity() -> None:

@@ -3,17 +3,41 @@
 from __future__ import annotations
 
 import copy
+import json
 import shutil
+import socket
+import ssl
 from base64 import b64decode
 from pathlib import Path
 from typing import List
 
+from certificate import issued
 from kubernetes import Kubernetes, secret
 from records import Records
 from release import Release
 
 NODES = ["hstream-0", "hstream-1", "hstream-2"]
 PEERS = ["hstream-nats-0", "hstream-nats-1", "hstream-nats-2"]
+
+
+def run_backup_job(kubernetes: Kubernetes, name: str, **variables: str) -> str:
+    pod = copy.deepcopy(kubernetes.find("CronJob", "hstream-backup")["spec"]["jobTemplate"]["spec"]["template"])
+    pod["metadata"]["name"] = name
+    pod["spec"]["containers"][0]["env"] += [{"name": key, "value": value} for key, value in variables.items()]
+    kubernetes.apply([{"kind": "Pod", **pod}])
+    return kubernetes.finish(name)
+
+
+def peer_certificate(address: str) -> bytes:
+    """The certificate that a NATS peer shows its clients. The peer must require TLS."""
+    with socket.create_connection((address, 4222), 10) as plain:
+        with plain.makefile("rb") as lines:
+            assert json.loads(lines.readline().removeprefix(b"INFO"))["tls_required"]
+        context = ssl.create_default_context()
+        context.check_hostname = False
+        context.verify_mode = ssl.CERT_NONE
+        with context.wrap_socket(plain) as encrypted:
+            return ssl.DER_cert_to_PEM_cert(encrypted.getpeercert(binary_form=True)).encode()
 
 
 def test_nodes_are_live_but_unready_until_nats_and_seeds_are_up(kubernetes: Kubernetes) -> None:
@@ -194,13 +218,6 @@ def test_the_backup_job_keeps_the_newest_backups_and_restores_one(kubernetes: Ku
     records.create()
     records.append("before")
 
-    def run_job(name: str, **variables: str) -> str:
-        pod = copy.deepcopy(kubernetes.find("CronJob", "hstream-backup")["spec"]["jobTemplate"]["spec"]["template"])
-        pod["metadata"]["name"] = name
-        pod["spec"]["containers"][0]["env"] += [{"name": key, "value": value} for key, value in variables.items()]
-        kubernetes.apply([{"kind": "Pod", **pod}])
-        return kubernetes.finish(name)
-
     volume = tmp_path / "claims" / "hstream-backups"
     oldest, older, unfinished = (f"hstream-2020-01-0{day}-021500" for day in (1, 2, 3))
     foreign = "hstream-other-2020-01-01-021500"
@@ -208,14 +225,48 @@ def test_the_backup_job_keeps_the_newest_backups_and_restores_one(kubernetes: Ku
         (volume / name).mkdir(parents=True)
         (volume / name / ("metadata.zst" if name == unfinished else "manifest.json")).touch()
         shutil.chown(volume / name, 10001)
-    newest = run_job("backup").split()[-1]
+    newest = run_backup_job(kubernetes, "backup").split()[-1]
     assert sorted(path.name for path in volume.glob("hstream-*")) == [older, newest, foreign]
 
     records.append("lost")
-    assert "done: " in run_job("restore", RESTORE_FOLDER=newest, RESTORE_NAME="restored")
+    assert "done: " in run_backup_job(kubernetes, "restore", RESTORE_FOLDER=newest, RESTORE_NAME="restored")
     kubernetes.stop("hstream-0")
     kubernetes.apply(Release({**values, "store": {"name": "restored"}}).objects)
     kubernetes.start("hstream-0")
     kubernetes.await_ready()
     records.append("after")
     assert records.read("after") == ["before", "after"]
+
+
+def test_tls_is_turned_on_and_running_pods_take_a_new_certificate_and_ca(
+    kubernetes: Kubernetes, tmp_path: Path
+) -> None:
+    values = {"backup": {"schedule": "@daily"}}
+    kubernetes.apply(Release(values).objects)
+    kubernetes.start_all()
+    kubernetes.await_ready()
+    records = Records(kubernetes, "orders")
+    records.create()
+    records.append("plain")
+
+    old, new = (issued(tmp_path / name, ["DNS:*.hstream-nats.prod.svc"]) for name in ("old", "new"))
+    for name in NODES + PEERS:
+        assert kubernetes.stop(name) == 0
+    kubernetes.apply([secret("internal", **old), *Release({**values, "internalTls": {"secret": "internal"}}).objects])
+    kubernetes.start_all()
+    kubernetes.await_ready()
+    records.append("encrypted")
+    addresses = [kubernetes.pods[name].address for name in PEERS]
+    assert {peer_certificate(address) for address in addresses} == {old["tls.crt"]}
+
+    kubernetes.update_secret(secret("internal", **{**new, "ca.crt": old["ca.crt"] + new["ca.crt"]}))
+    kubernetes.wait("a peer keeps its certificate", lambda: set(map(peer_certificate, addresses)) == {new["tls.crt"]})
+    # New pods trust only the new CA, so they need the new certificate on every route and connection.
+    kubernetes.update_secret(secret("internal", **new))
+    for name in (PEERS[0], NODES[0]):
+        kubernetes.replace(name)
+        kubernetes.await_ready()
+    assert "All 3 nodes" in kubernetes.finish("hstream-all-nodes-run")
+    records.append("renewed")
+    assert records.read("renewed") == ["plain", "encrypted", "renewed"]
+    assert "backups on the volume" in run_backup_job(kubernetes, "backup")

@@ -11,7 +11,7 @@ from typing import Any, Dict
 
 import pytest
 import yaml
-from certificate import self_signed
+from certificate import issued, self_signed
 from kubernetes import secret
 from loopback import HOST, Loopback, Node
 from release import CHART, Release
@@ -58,11 +58,14 @@ def test_the_nodes_serve_and_stop(origin: str, tmp_path: Path) -> None:
         secret("hstream-tokens", token=TOKEN.encode()),
         secret("hstream-internal", **{"gossip-key": b"6f" * 32, "nats-password": PASSWORD.encode()}),
         secret("hstream-tls", tls_crt=pem, tls_key=key.read_bytes(), ca_crt=pem),
+        secret("hstream-internal-tls", **issued(tmp_path / "internal", [f"IP:{HOST}"])),
         secret("hstream-store", url=b"nats://replaced"),
     ]
     with ExitStack() as resources:
         loopback = Loopback(tmp_path, resources)
-        store = f"hstream:{PASSWORD}@{loopback.start_nats(PASSWORD)}"
+        has_tls = "tls {" in release.files["hstream/templates/nats/config.yaml"]
+        internal_tls = tmp_path / "internal" if has_tls else None
+        store = f"hstream:{PASSWORD}@{loopback.start_nats(PASSWORD, internal_tls)}"
         replicas = release.find("StatefulSet", "hstream")["spec"]["replicas"]
         nodes = [Node(release, number, loopback) for number in range(replicas)]
         for node in nodes:

@@ -29,6 +29,12 @@
 {{- if and (eq $store.type "volume") (.Values.backup).schedule -}}
 {{- fail "backup.schedule: it backs up a store on NATS, and store.type is volume. Take snapshots of the node's volume instead" -}}
 {{- end -}}
+{{- if and (.Values.internalTls).secret (.Values.internalTls).certManager -}}
+{{- fail "internalTls: set either secret or certManager, not both" -}}
+{{- end -}}
+{{- if and (include "hstream.internal-tls" .) (eq (include "hstream.internal-tls" .) (include "hstream.tls" .)) -}}
+{{- fail "internalTls: it uses the Secret of tls.secret. Every certificate of its CA admits a node, so give it a Secret and a CA of its own" -}}
+{{- end -}}
 {{- include "hstream.upgrade-checks" . -}}
 {{- if eq $store.type "nats" -}}
 {{- include "hstream.nats-password-check" . -}}
@@ -45,6 +51,7 @@
     "advertised-address" "the name of the pod" "gossip-address" "the address of the pod" "seed-nodes" "replicaCount"
     "gossip-key" "existingSecret" "gossip-key-path" "existingSecret" "tokens" "tokens.secret" "token-path" "tokens.secret"
     "enable-tls" "tls.secret" "tls-key-path" "tls.secret" "tls-cert-path" "tls.secret" "tls-ca-path" "tls.clientCertificates"
+    "internal-tls" "internalTls.mode" "internal-tls-cert-path" "internalTls" "internal-tls-key-path" "internalTls" "internal-tls-ca-path" "internalTls"
     "advertised-listeners" "outside.domain" -}}
 {{- if hasKey ($.Values.config.hserver | default dict) $key -}}
 {{- fail (printf "config.hserver.%s: the chart sets it; the source is %s" $key $instead) -}}

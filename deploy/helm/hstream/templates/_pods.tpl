@@ -1,4 +1,18 @@
-{{/* Pod settings shared by the nodes and NATS: (list $ "node"). */}}
+{{/* Labels and annotations of a pod template: (list $ "node" ANNOTATIONS). */}}
+{{- define "hstream.pod-metadata" -}}
+labels: {{- include "hstream.selector" . | nindent 2 }}
+{{ include "hstream.pod-annotations" (list (index . 0) (index . 2)) }}
+{{- end }}
+
+{{/* A pod's own annotations and those for all pods: (list $ ANNOTATIONS). */}}
+{{- define "hstream.pod-annotations" -}}
+{{- $ := index . 0 -}}
+{{- with mergeOverwrite dict (index . 1) ($.Values.podAnnotations | default dict) -}}
+annotations: {{- toYaml . | nindent 2 }}
+{{- end -}}
+{{- end }}
+
+{{/* Settings shared by all pods: (list $ "node"). */}}
 {{- define "hstream.pod" -}}
 {{- $ := index . 0 -}}
 # Variables such as HSTREAM_PORT=tcp://… are about Services, and read like settings.

@@ -35,6 +35,9 @@ without an API server. */}}
 {{- if and $type (ne $type "volume") -}}
 {{- include "hstream.secret-check" (list . $nats) -}}
 {{- end -}}
+{{- if and $nodes (ne .Values.store.type "volume") -}}
+{{- include "hstream.internal-tls-check" (list . $nodes $nats) -}}
+{{- end -}}
 {{- end }}
 
 {{/* (list $ STATEFULSET HOSTS): the peers may grow from three to five, and their volumes may not shrink. */}}
@@ -105,6 +108,40 @@ without an API server. */}}
 {{- fail (printf "existingSecret: NATS uses %s of the Secret %s, and the Secret %s does not have the same password, so the peers would refuse each other. Copy the keys first"
     $used.key $used.name $name) -}}
 {{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/* (list $ NODES PEERS), both StatefulSets. Old and new pods run together during an upgrade, and must accept each other's connections. */}}
+{{- define "hstream.internal-tls-check" -}}
+{{- $ := index . 0 -}}
+{{- $nodes := index . 1 -}}
+{{- $nats := index . 2 -}}
+{{- $name := include "hstream.name" $ -}}
+{{- $hasPeers := eq $.Values.store.type "nats" -}}
+{{- /* Without their StatefulSet, the peers still run while their volumes are enlarged. */ -}}
+{{- $isRunning := or $nodes.spec.replicas (and $hasPeers (dig "spec" "replicas" 1 $nats)) -}}
+{{- $stop := "stop all pods first, as in \"Encrypt a running release\" in docs/guides/operations/kubernetes.md" -}}
+{{- $before := "" -}}
+{{- range $nodes.spec.template.spec.volumes -}}
+{{- if eq .name "internal-tls" }}{{ $before = dig "secret" "secretName" "" . }}{{ end -}}
+{{- end -}}
+{{- $after := include "hstream.internal-tls" $ -}}
+{{- if and $isRunning (ne $before $after) -}}
+{{- if and $before $after -}}
+{{- $oldCa := lookup "v1" "Secret" $.Release.Namespace $before | default dict | dig "data" "ca.crt" "" -}}
+{{- $newCa := lookup "v1" "Secret" $.Release.Namespace $after | default dict | dig "data" "ca.crt" "" -}}
+{{- if ne $oldCa $newCa -}}
+{{- fail (printf "internalTls: the pods use the Secret %s, and %s does not have the same ca.crt, so old and new pods could refuse each other. Give both the same ca.crt, or %s"
+    $before $after $stop) -}}
+{{- end -}}
+{{- else if $hasPeers -}}
+{{- fail (printf "internalTls: a NATS peer with TLS cannot reach one without, so the pods cannot change one at a time. Keep the value, or %s" $stop) -}}
+{{- else -}}
+{{- $config := lookup "v1" "ConfigMap" $.Release.Namespace $name | default dict | dig "data" "config.yaml" "{}" | fromJson -}}
+{{- if has "require" (list (dig "hserver" "internal-tls" "" $config) (include "hstream.internal-tls-mode" $)) -}}
+{{- fail (printf "internalTls: a node that requires TLS cannot reach one without. Upgrade with TLS and internalTls.mode: prefer in between, or %s" $stop) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

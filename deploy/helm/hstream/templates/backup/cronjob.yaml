@@ -18,48 +18,5 @@ spec:
       backoffLimit: 1
       # A Job that hangs, or never gets a pod, would otherwise block all later ones.
       activeDeadlineSeconds: {{ int $backup.timeoutSeconds }}
-      template:
-        metadata:
-          labels: {{- include "hstream.selector" (list . "backup") | nindent 12 }}
-          {{- with .Values.podAnnotations }}
-          annotations: {{- toYaml . | nindent 12 }}
-          {{- end }}
-        spec:
-          {{- include "hstream.pod" (list . "backup") | nindent 10 }}
-          restartPolicy: Never
-          # After SIGTERM a restore deletes the streams that it has created.
-          terminationGracePeriodSeconds: 120
-          containers:
-            - name: backup
-              image: {{ include "hstream.image" . }}
-              imagePullPolicy: {{ .Values.image.pullPolicy }}
-              command: [sh, /etc/hstream/backup.sh]
-              env:
-                - name: BACKUP_PREFIX
-                  value: {{ include "hstream.name" . | quote }}
-                - name: BACKUP_KEEP
-                  value: {{ int $backup.keep | quote }}
-                {{- include "hstream.store" . | nindent 16 }}
-              {{- with $backup.resources }}
-              resources: {{- toYaml . | nindent 16 }}
-              {{- end }}
-              {{- include "hstream.container" . | nindent 14 }}
-              volumeMounts:
-                - name: config
-                  mountPath: /etc/hstream/config.yaml
-                  subPath: config.yaml
-                - name: config
-                  mountPath: /etc/hstream/backup.sh
-                  subPath: backup.sh
-                - name: backups
-                  mountPath: /backups
-                {{- include "hstream.store-mounts" . | nindent 16 }}
-          volumes:
-            - name: config
-              configMap:
-                name: {{ include "hstream.backup" . }}
-            - name: backups
-              persistentVolumeClaim:
-                claimName: {{ include "hstream.backup-claim" . }}
-            {{- include "hstream.store-volumes" . | nindent 12 }}
+      template: {{- include "hstream.overlaid" (list . "jobs" "hstream.backup-pod") | nindent 8 }}
 {{- end }}

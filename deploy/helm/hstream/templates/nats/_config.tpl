@@ -5,6 +5,15 @@
 {{- mul $number (get $units (regexFind "[A-Z]i$" .)) -}}
 {{- end }}
 
+{{/* Clients log in with a password. On routes, NATS also checks the certificate of the peer that connects. */}}
+{{- define "hstream.nats-tls-config" -}}
+tls {
+  cert_file: /etc/nats-tls/tls.crt
+  key_file: /etc/nats-tls/tls.key
+  ca_file: /etc/nats-tls/ca.crt
+}
+{{- end }}
+
 {{- define "hstream.nats-config" -}}
 {{- $peers := int .Values.nats.replicaCount -}}
 {{- $bytes := include "hstream.bytes" .Values.nats.volume.size | int64 -}}
@@ -13,6 +22,9 @@ host: {{ .Values.bindAddress | quote }}
 port: 4222
 # State over HTTP, for probes: /healthz, /jsz, /varz.
 http_port: 8222
+{{- if include "hstream.nats-tls" . }}
+{{ include "hstream.nats-tls-config" . }}
+{{- end }}
 
 jetstream {
   store_dir: /data
@@ -47,6 +59,9 @@ cluster {
   authorization { user: hstream, password: $NATS_PASSWORD }
   routes: $NATS_ROUTES
   no_advertise: true
+  {{- if include "hstream.nats-tls" . }}
+  {{- include "hstream.nats-tls-config" . | nindent 2 }}
+  {{- end }}
   {{- if .Values.nats.fastPings }}
   ping_interval: 2s
   ping_max: 4

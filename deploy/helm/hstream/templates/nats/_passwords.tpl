@@ -13,8 +13,8 @@ other uses. */}}
 {{- $old := list -}}
 {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace (include "hstream.nats" .) | default dict | dig "spec" "template" "spec" "containers" list) -}}
 {{- range .env -}}
-{{- with dig "valueFrom" "secretKeyRef" "key" "" . -}}
-{{- $old = append $old . -}}
+{{- if regexMatch "^NATS_PASSWORD(_[0-9]+)?$" .name -}}
+{{- $old = append $old (dig "valueFrom" "secretKeyRef" "key" "" .) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

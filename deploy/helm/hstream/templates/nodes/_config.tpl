@@ -59,6 +59,12 @@
 {{- end -}}
 {{- end -}}
 {{- end -}}
+{{- with include "hstream.internal-tls-mode" . -}}
+{{- $_ := set $server "internal-tls" . -}}
+{{- $_ := set $server "internal-tls-cert-path" "/etc/hstream/internal-tls/tls.crt" -}}
+{{- $_ := set $server "internal-tls-key-path" "/etc/hstream/internal-tls/tls.key" -}}
+{{- $_ := set $server "internal-tls-ca-path" "/etc/hstream/internal-tls/ca.crt" -}}
+{{- end -}}
 {{- $config := dict "hserver" $server -}}
 {{- if eq .Values.store.type "volume" -}}
 {{- $_ := set $config "hstore" (dict "data-dir" "/var/lib/hstream/data") -}}
@@ -73,6 +79,9 @@
 {{- end -}}
 {{- with .Values.store.external.tlsSecret -}}
 {{- $_ := set $store "tls-ca-path" "/etc/hstream/store-tls/ca.crt" -}}
+{{- end -}}
+{{- if include "hstream.nats-tls" . -}}
+{{- $_ := set $store "tls-ca-path" "/etc/hstream/internal-tls/ca.crt" -}}
 {{- end -}}
 {{- if .Values.store.external.credentialsSecret -}}
 {{- $_ := set $store "credentials-path" "/etc/hstream/store-credentials/nats.creds" -}}

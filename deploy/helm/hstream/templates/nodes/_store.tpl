@@ -13,7 +13,7 @@
       name: {{ include "hstream.secret" . }}
       key: {{ $key }}
 - name: HSTREAM_STORE
-  value: nats://{{ include "hstream.nats-user" $key }}:$(NATS_PASSWORD)@{{ join "," $peers }}/{{ .Values.store.name }}
+  value: {{ if include "hstream.nats-tls" . }}tls{{ else }}nats{{ end }}://{{ include "hstream.nats-user" $key }}:$(NATS_PASSWORD)@{{ join "," $peers }}/{{ .Values.store.name }}
 {{- else if .Values.store.external.urlSecret -}}
 - name: STORE_URL
   valueFrom:

@@ -38,6 +38,13 @@ spec:
     - name: metrics
       port: 6572
       targetPort: http
+    {{- if ne .Values.store.type "volume" }}
+    # A service mesh learns the port and its protocol from here.
+    - name: nodes
+      port: 6571
+      targetPort: nodes
+      appProtocol: tcp
+    {{- end }}
 {{- if .Values.outside.domain }}
 {{- $byPort := eq .Values.outside.type "NodePort" }}
 {{- range until (int .Values.replicaCount) }}
