@@ -57,7 +57,7 @@ def test_nodes_are_live_but_unready_until_nats_and_seeds_are_up(kubernetes: Kube
 
 
 def test_records_survive_a_rolling_replacement_of_all_pods(kubernetes: Kubernetes) -> None:
-    kubernetes.apply(Release().objects)
+    kubernetes.apply(Release({"nats": {"lameDuck": True}}).objects)
     kubernetes.start_all()
     assert sorted(kubernetes.pods) == sorted(NODES + PEERS)
     kubernetes.await_ready()
@@ -65,9 +65,11 @@ def test_records_survive_a_rolling_replacement_of_all_pods(kubernetes: Kubernete
     records = Records(kubernetes, "orders")
     records.create()
     records.append("before")
+    peers = [kubernetes.pods[name] for name in PEERS]
     for name in NODES + PEERS:
         kubernetes.replace(name)
         kubernetes.await_ready(name)
+    assert all(peer.says("Entering lame duck mode") for peer in peers)
     records.append("after")
     assert records.read("after") == ["before", "after"]
 
