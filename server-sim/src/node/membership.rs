@@ -18,7 +18,7 @@ use crate::operations::{jobs, subscriptions};
 use crate::query::sql_features;
 use crate::store::{MetaStore, StoreId, background};
 use crate::tls::InternalTransport;
-use hstream_connectors::internal::SOURCE_PURPOSES;
+use hstream_connectors::internal::{DELETE_MISSING_ROWS, SOURCE_PURPOSES};
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -86,6 +86,7 @@ impl Membership {
         }
         let mut features = sql_features(config.sql.as_deref());
         features.extend([jobs::FEATURE, subscriptions::WORKER_SETTINGS, SOURCE_PURPOSES].map(str::to_owned));
+        features.extend([DELETE_MISSING_ROWS.to_owned()]);
         let describe = |generation, internal| Member {
             id: node,
             generation,

@@ -8,6 +8,8 @@ mod cancellations_and_indexes;
 mod corrections;
 mod internal_tls;
 mod management;
+#[cfg(target_os = "linux")]
+mod manifests;
 mod moving;
 mod named_producers;
 mod older_releases;

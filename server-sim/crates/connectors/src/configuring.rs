@@ -6,6 +6,7 @@ use super::context::ConnectorsStart;
 use super::definition::Definition;
 use super::features;
 use super::manager::{ConnectorInfo, Connectors, PAUSE_TIMEOUT};
+use super::manifest;
 use super::process::TaskFolder;
 use super::registry::{self, ConnectorKind, NoKind, NoProgram, Program};
 use super::run::Failure;
@@ -167,6 +168,14 @@ impl Connectors {
         folder: &TaskFolder,
         log: &TaskLog,
     ) -> (Result<()>, Members) {
+        if let Err(why) = manifest::check_config(program, &definition.config.own) {
+            return (Err(refused(why)), Members::new());
+        }
+        if definition.is_included() && definition.deletes_missing_rows() {
+            let text = "\"delete_missing_rows\" is for registered programs, because no included source reads its streams \
+                in full on every run; remove the setting";
+            return (Err(refused(text.to_owned())), Members::new());
+        }
         if webhook::is(program) {
             return (webhook::check(definition).map_err(refused), Members::new());
         }
@@ -282,12 +291,14 @@ impl Connectors {
         let program = self.program(before.kind.name(), &before.target)?;
         let spec = self.spec_of(&program).await?;
         let changed = |before: &Definition| {
+            let before = &before.following(&spec);
             let mut after = before.clone();
             let mut change = change.clone();
             after.describe(&spec);
-            let seen = before.secrets.masked(&before.config.own);
+            let seen = before.secret_paths().masked(&before.config.own);
             let own = std::mem::take(&mut change.own);
-            after.config.own = after.secrets.change(&before.config.own, &seen, own).map_err(refused)?;
+            after.config.own =
+                after.secret_paths().change(&before.config.own, &seen, own).map_err(refused)?;
             after.config.merge_as(after.kind, change);
             after.features = features::needed(&after);
             after.check_same_view(before)?;

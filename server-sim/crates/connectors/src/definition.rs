@@ -1,6 +1,7 @@
 //! The stored definition of a connector: identity, desired state and configuration.
 
 use super::airbyte::{Description, Extension};
+use super::manifest::{INJECTED_MANIFEST, injected_secrets};
 use super::registry::{self, ConnectorKind};
 use super::releases;
 use super::secrets::{SecretPaths, Secrets};
@@ -14,6 +15,7 @@ use hstream_streams::stream::holds::{ReaderId, ReaderKind};
 use hstream_task::{Intent, TaskDefinition, decode_definition, new_task, producer};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::borrow::Cow;
 use std::fmt;
 
 /// Prefix of all definitions.
@@ -67,7 +69,7 @@ pub struct Definition {
     /// The configuration, including secrets.
     #[serde(flatten)]
     pub config: Config,
-    /// The paths of the secrets, from the program's specification at the last create or alter.
+    /// The paths of the secrets, from the program's specification at the last create or alter, or from its manifest.
     /// Stored so that nodes without the program can mask them.
     pub secrets: SecretPaths,
     /// Sinks: the sync modes that the program supports.
@@ -219,6 +221,11 @@ impl Definition {
         self.settings().is_ok_and(|settings| settings.hold_records)
     }
 
+    /// Returns whether this source has the setting `delete_missing_rows`.
+    pub(super) fn deletes_missing_rows(&self) -> bool {
+        self.settings().is_ok_and(|settings| settings.delete_missing_rows)
+    }
+
     /// Returns the view that this sink exports.
     pub(super) fn view(&self) -> Option<&str> {
         self.config.ours.get("view")?.as_str()
@@ -241,20 +248,33 @@ impl Definition {
     }
 
     /// Copies the secret paths, sync modes and extensions from the program's specification.
-    pub(super) fn describe(&mut self, Description { spec, extension }: &Description) {
-        self.secrets = SecretPaths::of(&spec.schema);
+    pub(super) fn describe(&mut self, Description { spec, extension, is_from_manifest }: &Description) {
+        self.secrets = if *is_from_manifest {
+            self.secrets.with_manifest(&spec.schema)
+        } else {
+            SecretPaths::of(&spec.schema)
+        };
         self.sync_modes = spec.destination_sync_modes.clone();
         self.extension = extension.clone();
     }
 
+    /// Returns the paths by which the configuration is masked. The stored ones are useless if they come from the runner
+    /// of manifests.
+    pub(super) fn secret_paths(&self) -> Cow<'_, SecretPaths> {
+        if self.secrets.describes(INJECTED_MANIFEST) {
+            return Cow::Owned(injected_secrets(&self.config.own));
+        }
+        Cow::Borrowed(&self.secrets)
+    }
+
     /// Returns the configuration with its secrets masked.
     pub fn shown(&self) -> Value {
-        Config { own: self.secrets.masked(&self.config.own), ..self.config.clone() }.join()
+        Config { own: self.secret_paths().masked(&self.config.own), ..self.config.clone() }.join()
     }
 
     /// Returns the secret values in the configuration.
     pub fn secret_texts(&self) -> Secrets {
-        self.secrets.secrets(&self.config.own)
+        self.secret_paths().secrets(&self.config.own)
     }
 
     /// Returns the producer id for the connector's appends: the task id as a number, never 0.
@@ -327,6 +347,21 @@ mod tests {
         stored.config.is_plain = true;
         stored.config.ours = json!({"stream": "users"}).as_object().unwrap().clone();
         assert_eq!(stored.shown(), json!({"count": 5, "password": "**********", "stream": "users"}));
+    }
+
+    #[test]
+    fn the_specification_of_the_manifest_runner_exposes_no_secret() {
+        let mut stored = definition();
+        stored.secrets = SecretPaths::of(&json!({"properties": {INJECTED_MANIFEST: {"type": "object"}}}));
+        stored.config.own = json!({"site": "eu", "pin": "hunter2"}).as_object().unwrap().clone();
+        assert_eq!(stored.shown()["config"], json!({"site": "**********", "pin": "**********"}));
+        let schema = json!({"properties": {"pin": {"airbyte_secret": true}}});
+        let manifest = json!({"spec": {"connection_specification": schema}});
+        stored.config.own.insert(INJECTED_MANIFEST.to_owned(), manifest.clone());
+        assert_eq!(
+            stored.shown()["config"],
+            json!({"site": "eu", "pin": "**********", INJECTED_MANIFEST: manifest})
+        );
     }
 
     #[test]

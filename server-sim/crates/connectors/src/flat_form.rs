@@ -58,8 +58,13 @@ fn typed(key: &str, value: Value) -> Value {
     let is_structure = text.starts_with(['[', '{']);
     let converted = match key {
         "shards" | "replication" => text.parse::<u64>().ok().map(Value::from),
-        "cleanup" | HOLD_RECORDS | "keep_position" | "replace_rows" | "keep_deleted_rows"
-        | "export_attributes" => text.to_ascii_lowercase().parse::<bool>().ok().map(Value::from),
+        "cleanup"
+        | HOLD_RECORDS
+        | "keep_position"
+        | "replace_rows"
+        | "keep_deleted_rows"
+        | "export_attributes"
+        | "delete_missing_rows" => text.to_ascii_lowercase().parse::<bool>().ok().map(Value::from),
         "streams" | "primary_key" if !is_structure => {
             Some(text.split(',').map(str::trim).filter(|name| !name.is_empty()).collect())
         }

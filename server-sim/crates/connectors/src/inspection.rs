@@ -5,6 +5,7 @@ use super::connector::program_failed;
 use super::connector::{failed, not_a_source, not_found, refused};
 use super::definition::Definition;
 use super::manager::Connectors;
+use super::manifest;
 use super::registry::{ConnectorKind, Program};
 use super::run::Failure;
 use super::secrets;
@@ -156,7 +157,12 @@ impl Connectors {
             Subject::Connector(name) => {
                 let definition = self.manager.find(name).await?;
                 definition.check_use(caller)?;
-                (self.program(definition.kind.name(), &definition.target)?, (*definition).clone())
+                let program = self.program(definition.kind.name(), &definition.target)?;
+                let definition = match manifest::path(&program) {
+                    Some(_) => definition.following(&*self.spec_of(&program).await?),
+                    None => (*definition).clone(),
+                };
+                (program, definition)
             }
             Subject::Config { kind, target, config } => {
                 let program = self.requested_program(kind, target)?;
@@ -169,6 +175,7 @@ impl Connectors {
                 (program, definition)
             }
         };
+        manifest::check_config(&program, &definition.config.own).map_err(refused)?;
         let settings = definition.settings().map_err(refused)?;
         let is_stored = matches!(subject, Subject::Connector(_));
         Ok(Inspection { program, definition, settings, is_stored, warnings: Vec::new() })

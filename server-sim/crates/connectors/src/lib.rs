@@ -21,6 +21,7 @@
 //! | `rights`, `transfer` | access control, and the change of the owning token |
 //! | `catalog`, `context` | the in-memory mirror; shared state |
 //! | `specs`, `scratch_dir` | cached specifications; directories for short commands |
+//! | `manifest` | the specifications and secrets of Airbyte's manifest sources |
 //! | `registry` | the programs that the operator allows |
 //! | `included` | the connectors that come with the server |
 //! | `suggestions` | suggestions for misspelt names |
@@ -69,6 +70,7 @@ mod health;
 mod included;
 mod inspection;
 mod manager;
+mod manifest;
 mod mirrored;
 mod paused_start;
 mod placement;
@@ -128,7 +130,7 @@ pub use status::ConnectorStatus;
 #[doc(hidden)]
 pub mod internal {
     pub use super::catalog::TABLE_SETS;
-    pub use super::features::SOURCE_PURPOSES;
+    pub use super::features::{DELETE_MISSING_ROWS, SOURCE_PURPOSES};
     pub use super::paused_start::{pause_all_at_start, pause_before_start};
     pub use super::restored::RESTORED_SINKS;
     pub use super::status::problems;

@@ -31,7 +31,8 @@ impl Definition {
         let Ok(wanted) = Config::read_as(self.kind, self.is_included(), config) else {
             return ["config".to_owned()].into();
         };
-        let masked = |config: &Config| self.secrets.masked(&config.own);
+        let secret_paths = self.secret_paths();
+        let masked = |config: &Config| secret_paths.masked(&config.own);
         let mut names = BTreeSet::new();
         for (given, stored) in [(&masked(&wanted), &masked(&self.config)), (&wanted.ours, &self.config.ours)]
         {

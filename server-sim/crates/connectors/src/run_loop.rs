@@ -11,7 +11,7 @@ use super::settings::merge;
 use super::source_schemas::SourceSchemas;
 use super::task_log::{Level, TaskLog};
 use super::view_sinks::not_exported;
-use super::{restored, sink, source, webhook};
+use super::{manifest, restored, sink, source, webhook};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use hstream_cluster::ownership::Claim;
@@ -213,6 +213,9 @@ impl RunLoop {
         definition.check_maker(&self.context().tokens).map_err(Failure::passing)?;
         let adopted = self.adopt_restored_view(definition).await?;
         let definition = adopted.as_deref().unwrap_or(definition);
+        let followed = self.connector.follow_manifest(&self.claim, &program, definition).await?;
+        let definition = followed.as_deref().unwrap_or(definition);
+        manifest::check_config(&program, &definition.config.own).map_err(Failure::lasting)?;
         let settings = definition.settings().map_err(Failure::lasting)?;
         let saved = self.context().saved(&self.claim, definition);
         if definition.has_cleanup() {
@@ -275,8 +278,7 @@ impl RunLoop {
                     let catalog = self.context().catalog.clone();
                     let ownership = self.context().ownership.clone();
                     let context = source::SourceContext { meta, catalog, ownership };
-                    let context = definition.extension.is_declared().then_some(context);
-                    source::run_extended(run, &definition.extension, context).await
+                    source::run_extended(run, &definition.extension, Some(context)).await
                 }
                 ConnectorKind::Sink => sink::run_with_sources(run, Some(sources)).await,
             }

@@ -3,6 +3,7 @@
 use super::cleanup::sweep;
 use super::definition::Definition;
 use super::manager::Connectors;
+use super::manifest::keep_following;
 use super::placement::keep_publishing;
 use super::retention::keep_asking;
 use async_trait::async_trait;
@@ -19,6 +20,7 @@ impl Connectors {
     pub fn start(self: &Arc<Self>) {
         let left = std::mem::take(&mut *self.left.lock());
         background::spawn(keep_publishing(self.context.clone(), self.manager.closed()));
+        background::spawn(keep_following(Arc::downgrade(self), self.manager.closed()));
         let supervisor = self.manager.supervise(Arc::downgrade(self));
         let context = self.context.clone();
         let statuses = keep_asking(Arc::downgrade(self), self.manager.closed());

@@ -8,6 +8,7 @@ use super::extension::SourceStatus;
 use super::message::{ConnectionStatus, Cut, Message};
 use super::spec::{Description, Spec};
 use super::trace::{Cause, Trace, TraceError};
+use crate::manifest;
 use crate::process::{Exit, Group, Launcher, Line, Lines, Process, TaskFolder};
 use crate::registry::Program;
 use crate::run::Failure;
@@ -277,7 +278,9 @@ impl Command<'_> {
             Some(Err(other)) => other,
         };
         match *message {
-            Message::Control(control) => command_output.config = Some(control.config),
+            Message::Control(control) => {
+                command_output.config = Some(manifest::without_injected(self.program, control.config));
+            }
             Message::Trace(Trace::Error(error)) => drop(command_output.error.get_or_insert(error)),
             Message::Damaged(damaged) => {
                 self.log.line(Level::WARN, &damaged.to_string());

@@ -2,6 +2,8 @@
 
 use super::json_path::{find, string};
 use serde_json::Value;
+use std::collections::BTreeMap;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// The paths of the primary key columns in the records of a stream.
 ///
@@ -43,6 +45,40 @@ impl PrimaryKey {
         if !key.is_empty() {
             key.push(']');
         }
+    }
+
+    /// Returns whether the key has no columns.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.columns.is_empty()
+    }
+
+    /// Returns a hash of the key of `data`, or `None` if a column is null or missing.
+    ///
+    /// `1`, `1.0` and `"1"` have the same hash, because they are one key in a table.
+    pub(crate) fn hash(&self, data: &str) -> Option<u64> {
+        let mut hash = 0;
+        for path in &self.columns {
+            let value = find(data, path).filter(|value| *value != "null")?;
+            let text = string(value).unwrap_or_else(|| without_zero_fraction(value).into());
+            hash = xxh3_64_with_seed(text.as_bytes(), hash);
+        }
+        Some(hash)
+    }
+
+    /// Returns the top-level fields of `data` that contain its key, as JSON text by name.
+    pub(crate) fn fields<'a>(&'a self, data: &'a str) -> BTreeMap<&'a str, &'a str> {
+        let names = self.columns.iter().filter_map(|path| path.first());
+        names.filter_map(|name| Some((name.as_str(), find(data, std::slice::from_ref(name))?))).collect()
+    }
+}
+
+/// Removes the zeros at the end of a decimal number's fraction. Other JSON text is unchanged.
+fn without_zero_fraction(value: &str) -> &str {
+    match value.split_once('.') {
+        Some((_, fraction)) if fraction.bytes().all(|byte| byte.is_ascii_digit()) => {
+            value.trim_end_matches('0').trim_end_matches('.')
+        }
+        _ => value,
     }
 }
 

@@ -45,6 +45,8 @@ impl Spec {
 pub(crate) struct Description {
     pub spec: Spec,
     pub extension: Extension,
+    /// Whether it comes from the manifest in the program's command.
+    pub is_from_manifest: bool,
 }
 
 impl Description {
@@ -62,6 +64,6 @@ impl Description {
         let extension = wire.spec.hstream.map(Extension::parse).transpose();
         let extension =
             extension.map_err(|why| Damaged::new("SPEC", format!("its field \"hstream\": {why}")))?;
-        Ok(Description { spec, extension: extension.unwrap_or_default() })
+        Ok(Description { spec, extension: extension.unwrap_or_default(), is_from_manifest: false })
     }
 }

@@ -54,6 +54,26 @@ impl SecretPaths {
         secret_paths
     }
 
+    /// Adds the secret fields of a manifest's specification.
+    ///
+    /// The earlier paths stay, because the configuration can still have a field that the manifest has dropped. No name
+    /// counts as described, because some manifests do not mark a field such as `api_key`.
+    pub(crate) fn with_manifest(&self, specification: &Value) -> SecretPaths {
+        let mut paths = SecretPaths::of(specification).paths;
+        paths.extend(self.paths.iter().cloned());
+        SecretPaths { paths, described: BTreeSet::new() }
+    }
+
+    /// Returns paths by which every field is secret.
+    pub(crate) fn all_fields() -> SecretPaths {
+        SecretPaths { paths: [vec![ANY.to_owned()]].into(), described: BTreeSet::new() }
+    }
+
+    /// Returns whether the specification has a field of this name.
+    pub(crate) fn describes(&self, name: &str) -> bool {
+        self.described.contains(name)
+    }
+
     fn collect(
         &mut self,
         root: &Value,

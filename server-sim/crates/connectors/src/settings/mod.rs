@@ -85,6 +85,9 @@ pub struct Settings {
     /// Capture sources and their sinks: the reaction to a bad row or table. The default depends on the connector.
     #[doc(hidden)]
     pub on_table_error: Option<OnTableError>,
+    /// Sources: whether a complete read of a full-refresh stream deletes the keys that it lacks. Default: false.
+    #[doc(hidden)]
+    pub delete_missing_rows: bool,
 }
 
 /// The reaction to a row or table that cannot be copied.
@@ -180,12 +183,13 @@ impl Default for Settings {
             export_attributes: false,
             input: Input::Auto,
             on_table_error: None,
+            delete_missing_rows: false,
         }
     }
 }
 
 /// The keys of sources and of sinks, in the order in which errors list them.
-const SOURCE_KEYS: [&str; 13] = [
+const SOURCE_KEYS: [&str; 14] = [
     "config",
     "streams",
     "prefix",
@@ -199,6 +203,7 @@ const SOURCE_KEYS: [&str; 13] = [
     "stream",
     "cleanup",
     "on_table_error",
+    "delete_missing_rows",
 ];
 const SINK_KEYS: [&str; 18] = [
     "config",
@@ -421,6 +426,7 @@ impl Settings {
             on_table_error: read.get("on_table_error", "\"fail\" or \"continue\"", |value| {
                 [OnTableError::Fail, OnTableError::Continue].into_iter().find(|known| value == known.name())
             })?,
+            delete_missing_rows: flag("delete_missing_rows", default.delete_missing_rows)?,
             hold_records: flag("hold_records", default.hold_records)?,
             keep_position: flag("keep_position", source.is_some())?,
             replace_rows: flag("replace_rows", default.replace_rows)?,

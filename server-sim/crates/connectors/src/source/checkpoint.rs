@@ -2,6 +2,7 @@
 
 use super::name::Names;
 use crate::airbyte::{AirbyteStream, Catalog, States};
+use crate::manifest;
 use crate::registry::Program;
 use crate::run::Failure;
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use hstream_task::checkpoint::list;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 use xxhash_rust::xxh3::Xxh3Default;
 
 const RUNS: &str = "runs";
@@ -116,7 +117,7 @@ impl DiscoveredStreams {
     }
 }
 
-/// Returns a fingerprint of the program, its arguments and its configuration.
+/// Returns a fingerprint of the program, its arguments, its manifest and its configuration.
 pub(super) fn fingerprint(program: &Program, config: &[u8]) -> String {
     let mut hash = Xxh3Default::new();
     for part in [program.path.as_os_str().as_encoded_bytes(), config] {
@@ -126,6 +127,11 @@ pub(super) fn fingerprint(program: &Program, config: &[u8]) -> String {
     for argument in &program.arguments {
         hash.update(argument.as_bytes());
         hash.update(&[0]);
+    }
+    if let Some((modified, size)) = manifest::version(program) {
+        let modified = modified.duration_since(UNIX_EPOCH).unwrap_or_default();
+        hash.update(&modified.as_nanos().to_le_bytes());
+        hash.update(&size.to_le_bytes());
     }
     format!("{:032x}", hash.digest128())
 }

@@ -1,4 +1,4 @@
-//! The access of a source with the extension to metadata outside its checkpoints.
+//! The access of a source to metadata outside its checkpoints.
 
 use super::checkpoint::target_streams;
 use crate::catalog::Catalog;
@@ -10,7 +10,7 @@ use hstream_store::{MetaMirror, MetaStore, StoreError};
 use hstream_task::DesiredState;
 use std::sync::Arc;
 
-/// The node's services that a source with the extension needs.
+/// The node's services that a source needs.
 #[derive(Debug)]
 pub(crate) struct SourceContext {
     pub meta: Arc<dyn MetaStore>,

@@ -19,6 +19,7 @@
 //! | `pending_states`, `saver` | hold states until their records are durable; store them |
 //! | `idle_timer` | detects a stalled source |
 //! | `outcome` | decides whether a run has completed |
+//! | `deletions` | deletes the rows that a full read lacks |
 
 mod append;
 mod capture;
@@ -26,6 +27,7 @@ mod checkpoint;
 mod confirmations;
 mod context;
 mod cursors;
+mod deletions;
 mod envelopes;
 mod idle_timer;
 mod listing;
@@ -81,7 +83,7 @@ pub async fn run(run: Run) -> Result<End, Failure> {
 }
 
 /// Like [`run`], with the parts of the extension that the program supports. TRUNCATE and CATALOG messages count only
-/// with `context`.
+/// with the extension and `context`.
 pub(crate) async fn run_extended(
     mut run: Run,
     extension: &Extension,
@@ -95,7 +97,7 @@ pub(crate) async fn run_extended(
         biased;
         // Dropping the run kills its program.
         () = run.claim.lost().cancelled() => return Err(Failure::lost()),
-        ended = run_to_end(&run, extension.confirmations, context.as_ref()) => ended,
+        ended = run_to_end(&run, extension, context.as_ref()) => ended,
     };
     match ended {
         Err(failure) if run.stop.is_cancelled() => {
@@ -106,18 +108,25 @@ pub(crate) async fn run_extended(
     }
 }
 
-async fn run_to_end(run: &Run, confirms: bool, context: Option<&SourceContext>) -> Result<End, Failure> {
+async fn run_to_end(
+    run: &Run,
+    extension: &Extension,
+    context: Option<&SourceContext>,
+) -> Result<End, Failure> {
+    let confirms = extension.confirmations;
     let fencing = run.take_over().await?;
     let Plan { config, catalog, mut states, mut runs } = Plan::make(run).await?;
     let targets = Targets::open(run, &catalog, &mut runs.names, confirms).await?;
     fencing.enter(targets.shards()).await?;
     let recovered = if confirms { Some(Recovered::load(run, &targets, &mut states).await?) } else { None };
+    deletions::begin(run, &targets, &states).await?;
     let process = launch(run, &config, &catalog, &states, recovered.as_ref()).await?;
     let Process { input, mut output, group, .. } = process;
     // Without confirmations, this closes stdin.
     let input = confirms.then_some(input);
+    let extended = if extension.is_declared() { context } else { None };
     let mut reading =
-        Reading::new(run, Output::new(run, fencing, targets), states, context, recovered, input);
+        Reading::new(run, Output::new(run, fencing, targets), states, extended, recovered, input);
 
     let stopping = async {
         run.stop.cancelled().await;
@@ -157,14 +166,20 @@ async fn run_to_end(run: &Run, confirms: bool, context: Option<&SourceContext>) 
         }
     };
     let (exit, stored) = tokio::join!(ending, storing);
-    read?;
-    stored?;
+    let (targets, errors) = reading.targets_and_errors();
+    let report_failure = |_: &Failure| deletions::report_failure(run, targets);
+    read.and(stored).inspect_err(report_failure)?;
     if !ended_by_itself {
         return Ok(End::Stopped);
     }
-    let (targets, errors) = reading.targets_and_errors();
-    let incomplete = outcome::judge(&targets.statuses(), errors, exit, group.last_stderr_line())?;
-    let warning = outcome::warning(&incomplete);
+    let judged = outcome::judge(&targets.statuses(), errors, exit, group.last_stderr_line());
+    let warning = outcome::warning(&judged.inspect_err(report_failure)?);
+    tokio::select! {
+        biased;
+        deleted = Box::pin(deletions::finish(run, context, reading.output())) => deleted?,
+        // The next run continues the read, and compares it then.
+        () = run.stop.cancelled() => return Ok(End::Stopped),
+    }
     // The run may have named further streams.
     let runs = Checkpoint { completed: true, ..Checkpoint::load(&run.saved).await? };
     let mut changes = vec![runs.change()];

@@ -2,6 +2,7 @@
 
 use super::append::Appender;
 use super::checkpoint::{Checkpoint, DiscoveredStreams};
+use super::deletions;
 use super::target::Targets;
 use crate::airbyte::{AirbyteStream, ConfiguredStream, StreamRef};
 use crate::error_stream::{self, ErrorStream};
@@ -126,6 +127,7 @@ impl<'r> Output<'r> {
             let option = "; or set \"on_table_error\" to \"continue\", which skips the row and reports its table as stale";
             return Err(Failure::lasting(format!("{what}; {remedy}{}", continues.map_or("", |_| option))));
         }
+        deletions::distrust(run, &self.targets, stream.name).await?;
         if let (Value::Object(mut note), true) = (note, self.notes.are_kept()) {
             note.insert("namespace".to_owned(), stream.namespace.into());
             note.insert("stream".to_owned(), stream.name.into());

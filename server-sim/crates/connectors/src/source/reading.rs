@@ -16,6 +16,7 @@ use crate::airbyte::capture::{Event, Timeline};
 use crate::airbyte::{
     Changes, Cut, Damaged, Message, Record, State, StateUsability, States, StreamName, Tally, Trace,
 };
+use crate::manifest;
 use crate::process::{Input, Line, Lines};
 use crate::run::{Failure, Run};
 use crate::task_log::Level;
@@ -94,6 +95,11 @@ impl<'r> Reading<'r> {
     /// Returns the stream statuses and errors that the source has reported.
     pub fn targets_and_errors(&self) -> (&Targets, &Errors) {
         (&self.output.targets, &self.errors)
+    }
+
+    /// Returns the streams that the run writes.
+    pub fn output(&mut self) -> &mut Output<'r> {
+        &mut self.output
     }
 
     /// Reads the output to its end, and stores batches and states concurrently.
@@ -412,7 +418,7 @@ impl<'r> Reading<'r> {
 /// Sends a configuration update to the run loop, which stores it.
 pub(super) async fn configure(run: &Run, config: Bytes) -> Result<(), Failure> {
     let failed = |_| Failure::passing("the source has replaced its configuration, and it cannot be stored");
-    run.controls.send(config).await.map_err(failed)
+    run.controls.send(manifest::without_injected(&run.program, config)).await.map_err(failed)
 }
 
 fn malformed(run: &Run, damaged: &Damaged) -> Failure {

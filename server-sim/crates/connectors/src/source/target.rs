@@ -1,7 +1,9 @@
 //! Maps the streams of a source to their target streams.
 
 use super::name::Names;
-use crate::airbyte::{ConfiguredCatalog, ConfiguredStream, PrimaryKey, Status, StreamName, StreamRef, Tally};
+use crate::airbyte::{
+    ConfiguredCatalog, ConfiguredStream, PrimaryKey, Status, StreamName, StreamRef, SyncMode, Tally,
+};
 use crate::run::{Failure, Run};
 use crate::settings::Settings;
 use hstream_records::encoder::{Header, NewRecord};
@@ -15,6 +17,8 @@ use std::sync::Arc;
 
 /// The attribute with the source's name of the stream.
 pub(super) const STREAM_ATTRIBUTE: &str = "airbyte_stream";
+/// The attribute with the stream's namespace in the source.
+pub(super) const NAMESPACE_ATTRIBUTE: &str = "airbyte_namespace";
 /// The attribute with the time at which the source read the record.
 pub(super) const EMITTED_AT_ATTRIBUTE: &str = "airbyte_emitted_at";
 /// Maximum number of unselected stream names that are remembered.
@@ -29,6 +33,8 @@ pub(super) struct Target {
     pub header: Header,
     /// The primary key. Without one, all records have the empty key.
     key: PrimaryKey,
+    /// Whether every run reads the whole stream.
+    pub is_full_refresh: bool,
     /// The stream's entry in the stored catalog.
     pub declaration: String,
     /// The record counts, for detecting missing records.
@@ -57,7 +63,7 @@ impl Target {
         let name = configured.stream.name.clone();
         let mut header = Header::new().with(STREAM_ATTRIBUTE, &name.name);
         if let Some(namespace) = &name.namespace {
-            header = header.with("airbyte_namespace", namespace);
+            header = header.with(NAMESPACE_ATTRIBUTE, namespace);
         }
         // An endless source has no syncs and generations, and their attributes would be a quarter of a small record.
         if !is_endless {
@@ -72,6 +78,7 @@ impl Target {
             stream,
             header,
             key,
+            is_full_refresh: configured.sync_mode == SyncMode::FullRefresh,
             declaration: configured.stream.text.clone(),
             tally,
             status: None,
@@ -79,6 +86,11 @@ impl Target {
             has_records: false,
             only_queue: None,
         }
+    }
+
+    /// Returns the primary key.
+    pub fn key(&self) -> &PrimaryKey {
+        &self.key
     }
 
     /// Takes the partition key from a new declaration.
@@ -308,6 +320,7 @@ mod tests {
             stream,
             header: Header::new(),
             key: PrimaryKey::default(),
+            is_full_refresh: false,
             declaration: String::new(),
             tally: Tally::default(),
             status: None,

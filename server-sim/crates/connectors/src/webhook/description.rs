@@ -34,7 +34,7 @@ pub(crate) fn spec() -> Arc<Description> {
         schema_text: SCHEMA.to_owned(),
         destination_sync_modes: Vec::new(),
     };
-    Arc::new(Description { spec, extension: Default::default() })
+    Arc::new(Description { spec, extension: Default::default(), is_from_manifest: false })
 }
 
 /// Returns the catalog: one stream, whose fields only the sender knows.

@@ -73,7 +73,8 @@ pub(super) struct Harness {
     pub controls: mpsc::Receiver<Bytes>,
     control: mpsc::Sender<Bytes>,
     launcher: Arc<Launcher>,
-    runs: u32,
+    /// The number of the last run.
+    pub runs: u32,
     root: TempDir,
     pub meta: Arc<dyn MetaStore>,
     ownership: Arc<Ownership>,
@@ -176,11 +177,11 @@ impl Harness {
             progress: progress.clone(),
             controls: self.control.clone(),
         };
-        let meta = self.has_extension.then(|| self.meta.clone());
-        let (ownership, mut extension) = (self.ownership.clone(), Extension::default());
-        extension.confirmations = self.is_endless;
+        let meta = self.meta.clone();
+        let ownership = self.ownership.clone();
+        let extension = serde_json::json!({"declared": self.has_extension, "confirmations": self.is_endless});
+        let extension: Extension = serde_json::from_value(extension).unwrap();
         let run = tokio::spawn(async move {
-            let Some(meta) = meta else { return super::super::run(run).await };
             let catalog = MetaMirror::open(meta.clone(), &PREFIXES, Catalog::default()).await.unwrap();
             run_extended(run, &extension, Some(SourceContext { meta, catalog, ownership })).await
         });

@@ -2,6 +2,7 @@
 
 mod capture;
 mod declarations;
+mod deletions;
 mod harness;
 
 use super::*;
