@@ -71,6 +71,8 @@ def main() -> int:
     for fault in faults:
         print(fault)
     guides = [guide for guide in guides if guide.steps and not guide.faults]
+    if arguments.one_language:
+        guides = [guide for guide in guides if "PyPI" not in guide.needs]
     runs = []
     for turn, guide in enumerate(guides, int(os.environ.get("HSTREAM_TEST_SEED", "1"))):
         languages = list(guide.languages) or ["sh"]

@@ -14,7 +14,7 @@ SKELETON_MARK = "Your code goes here"
 
 _RUNNABLE = (*LANGUAGES, "sh", "sql")
 _OTHER_SPELLINGS = ("bash", "shell", "console", "py", "javascript", "mjs", "ts", "typescript", "rs", "erl", "elixir")
-_NEEDS = ("postgresql", "no server")
+_NEEDS = ("postgresql", "no server", "PyPI")
 _MARKS = ("whole program", "runs until stopped", "eventually", "fails", "output of the running program")
 
 

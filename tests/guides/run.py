@@ -16,6 +16,9 @@ from process import DEADLINE_SECONDS, Process, wait_until
 from rust import Compiled
 from workspace import Workspace
 
+#: The deadline of a step on a page that installs packages.
+_INSTALL_SECONDS = 600
+
 
 class Failure(Exception):
     """A step did not do what the guide says."""
@@ -51,6 +54,8 @@ class Run:
         with closing(self.ports), Workspace(scratch / self.name, self.ports, self.language) as self._workspace:
             if "postgresql" in self.guide.needs:
                 self._workspace.start_postgresql()
+            if "PyPI" in self.guide.needs:
+                self._workspace.allow_pip()
             if "no server" not in self.guide.needs:
                 self._workspace.start_server()
             for step in self.guide.steps:
@@ -159,9 +164,10 @@ class Run:
         self._running.clear()
 
     def _await(self, process: Process, condition: Callable[[], bool], what: str) -> None:
-        in_time = wait_until(lambda: condition() or process.status is not None)
+        seconds = _INSTALL_SECONDS if "PyPI" in self.guide.needs else DEADLINE_SECONDS
+        in_time = wait_until(lambda: condition() or process.status is not None, seconds)
         if not condition():
-            reason = f"exit status {process.status} before" if in_time else f"waited {DEADLINE_SECONDS} s for"
+            reason = f"exit status {process.status} before" if in_time else f"waited {seconds} s for"
             raise self._failure(process, f"{reason} {what}")
 
     def _await_exit(self, process: Process, *, fails: bool) -> None:

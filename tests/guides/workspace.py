@@ -75,6 +75,12 @@ class Workspace(ExitStack):
         self.environment["PGPORT"] = str(port)
         self.environment["PATH"] = f"{program('psql').parent}:{self.environment['PATH']}"
 
+    def allow_pip(self) -> None:
+        """A new virtual environment must not see the packages of the other guides."""
+        del self.environment["PYTHONPATH"]
+        self.environment |= {name: value for name, value in os.environ.items() if name.startswith("PIP_")}
+        self.environment["PIP_NO_COMPILE"] = "0"  # pip's spelling of --no-compile
+
     def start_server(self) -> None:
         server = self.start([BINARY, "--no-sync"])
         wait_until(lambda: "Cluster is ready!" in server.output or server.status is not None)
