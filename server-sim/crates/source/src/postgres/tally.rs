@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 pub const FLUSH_DELAY: Duration = Duration::from_secs(1);
 /// The keys are assigned to their partitions when their SQL has this size.
 const MAX_KEY_BYTES: usize = 256 << 10;
+/// The time for one question about the keys. It includes the wait for a transaction that creates the next partition.
 const ASSIGNMENT_LIMIT: Duration = Duration::from_secs(30);
 
 /// One count of some leaves of a table.
@@ -45,7 +46,8 @@ struct Leaf {
     oid: u32,
     /// See [`Table::describe_leaf`].
     description: String,
-    /// The condition on the keys of its rows. It is `None` if the table has no other leaf.
+    /// The condition on the keys of its rows, once it was needed.
+    #[serde(skip)]
     constraint: Option<String>,
     counted: i64,
     /// The insertions minus the deletions. It is `None` until the log names the leaf, because earlier rows with the
@@ -71,7 +73,6 @@ impl Tally {
         let leaf = |part: &&Part| {
             format!(
                 "json_build_object('oid', {oid}, 'description', {description},
-                    'constraint', pg_get_partition_constraintdef({oid}::oid),
                     'counted', CASE WHEN pg_relation_size({oid}::oid) = 0 THEN 0
                                ELSE (SELECT count(*) {rows} AND ({filter})) END)",
                 oid = part.oid,
@@ -137,7 +138,9 @@ impl Tally {
         if !self.has_seen(transaction) || self.leaves.iter().all(|leaf| leaf.delivered.is_none()) {
             return Ok(());
         }
-        if let [Leaf { constraint: None, delivered: Some(delivered), .. }] = &mut self.leaves[..] {
+        if let (false, [Leaf { delivered: Some(delivered), .. }]) =
+            (table.is_partitioned(), &mut self.leaves[..])
+        {
             *delivered += sign;
             return Ok(());
         }
@@ -165,18 +168,7 @@ impl Tally {
         if keys.is_empty() || self.has_failed {
             return Ok(());
         }
-        let sum = |leaf: &Leaf| {
-            let constraint = leaf.constraint.as_deref().unwrap_or("true");
-            format!("coalesce(sum(_hstream_sign) FILTER (WHERE {constraint}), 0)")
-        };
-        let named = self.leaves.iter().filter(|leaf| leaf.delivered.is_some());
-        let sums = Vec::from_iter(named.map(sum)).join(", ");
-        let columns =
-            Vec::from_iter(table.key_columns().iter().map(|name| escape_identifier(name))).join(", ");
-        let select =
-            format!("SELECT to_json(ARRAY[{sums}]) FROM (VALUES {keys}) logged (_hstream_sign, {columns})");
-        let answer = probe::ask(client, table, &select, ASSIGNMENT_LIMIT)?;
-        let Some(sums) = answer.and_then(|json| serde_json::from_str::<Vec<i64>>(&json).ok()) else {
+        let Some(sums) = self.sum_by_leaf(&keys, table, client)? else {
             self.has_failed = true;
             return Ok(());
         };
@@ -185,6 +177,31 @@ impl Tally {
             *total += sum;
         }
         Ok(())
+    }
+
+    /// Returns the sum of the signs in `keys` for each leaf that the log has named.
+    fn sum_by_leaf(&mut self, keys: &str, table: &Table, client: &mut Client) -> Result<Option<Vec<i64>>> {
+        // The table is locked before its partitions, as in any query. The other order could deadlock a migration.
+        let lock = format!("SET LOCAL lock_timeout = 0; SELECT FROM {} LIMIT 0", table.sql_name);
+        let mut sums = Vec::new();
+        for leaf in self.leaves.iter_mut().filter(|leaf| leaf.delivered.is_some()) {
+            if leaf.constraint.is_none() {
+                let select = format!(
+                    "{lock}; SELECT coalesce(pg_get_partition_constraintdef({}::oid), 'true')",
+                    leaf.oid
+                );
+                leaf.constraint = probe::ask(client, table, &select, ASSIGNMENT_LIMIT)?;
+            }
+            let Some(constraint) = &leaf.constraint else { return Ok(None) };
+            sums.push(format!("coalesce(sum(_hstream_sign) FILTER (WHERE {constraint}), 0)"));
+        }
+        let sums = sums.join(", ");
+        let columns =
+            Vec::from_iter(table.key_columns().iter().map(|name| escape_identifier(name))).join(", ");
+        let select =
+            format!("SELECT to_json(ARRAY[{sums}]) FROM (VALUES {keys}) logged (_hstream_sign, {columns})");
+        let answer = probe::ask(client, table, &select, ASSIGNMENT_LIMIT)?;
+        Ok(answer.and_then(|json| serde_json::from_str(&json).ok()))
     }
 
     /// Returns whether the log has passed the durable transactions that the count has seen.

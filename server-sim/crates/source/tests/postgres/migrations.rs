@@ -201,6 +201,33 @@ fn partitions_that_are_added_under_writes_raise_no_alarm() {
 }
 
 #[test]
+fn a_loaded_partition_raises_no_alarm_while_the_next_one_is_created() {
+    let server = super::database::server(&[]);
+    let database = Database::on(&server, &PARTED.replace('$', "t"));
+    let mut connector = database.connector("t");
+    connector.config["purpose"] = json!("copy");
+    let mut run = connector.start();
+    database.await_saved(&mut run);
+    let mut loader = database.session();
+    let load = |id: u32| {
+        format!("BEGIN; CREATE TABLE t_{id} PARTITION OF t FOR VALUES IN ({id}); INSERT INTO t VALUES ({id})")
+    };
+    loader.batch_execute(&format!("{}; COMMIT; {}", load(3), load(4))).unwrap();
+    // The source's other questions give way after a second.
+    let has_waited = "SELECT count(*) > 0 FROM pg_stat_activity
+        WHERE wait_event_type = 'Lock' AND query LIKE '%constraintdef%' AND query_start < now() - interval '2 s'";
+    run.until("the wait for the lock", |store| {
+        let is_compared = store.rows("t").len() == 3 && store.condition("t").0 == "in_sync";
+        is_compared || database.run(has_waited) == ["t"]
+    });
+    loader.batch_execute("COMMIT").unwrap();
+    database.await_equal(&mut run, "t");
+    run.until_condition("t", "in_sync");
+    drop(run);
+    assert_eq!(snapshots(&connector, "t"), 1);
+}
+
+#[test]
 fn a_table_that_a_publication_does_not_list_is_stale_after_an_unlogged_load() {
     let cases = [
         ("ALTER TABLE $ SET UNLOGGED; INSERT INTO $ VALUES (3); ALTER TABLE $ SET LOGGED", "stale"),
