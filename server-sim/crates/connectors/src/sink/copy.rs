@@ -1,4 +1,5 @@
-//! Tracks whether the table of a database sink has all changes of its stream, and handles rewinds of the database.
+//! Tracks whether the table of a database sink, or the files of a captured table, have all changes of their stream,
+//! and handles rewinds of the database.
 
 use super::offsets;
 use super::pending_states::{Offsets, PendingStates};
@@ -46,12 +47,13 @@ pub(super) enum Renewal {
 impl StreamContext {
     /// Shows the state of the table in the status.
     pub fn report_table(&self) {
-        if let Some(health) = self.table_health() {
-            self.run.progress.set_table(health);
+        match self.table_health() {
+            Some(health) => self.run.progress.set_table(health),
+            None => self.run.progress.remove_table(&self.exported_name().name),
         }
     }
 
-    /// Returns `None` unless the destination keeps a table.
+    /// Returns `None` unless the destination keeps a table, or its files lack changes.
     pub fn table_health(&self) -> Option<TableHealth> {
         let renewal = *self.renewal.lock();
         let (state, reason) = match (renewal, self.generation().defect) {
@@ -61,7 +63,8 @@ impl StreamContext {
         };
         let table = self.exported_name().name;
         let stream = self.stream.name.clone();
-        self.keeps_table().then_some(TableHealth { table, stream, state, reason })
+        let is_shown = self.keeps_table() || (self.writes_files() && self.generation().defect.is_some());
+        is_shown.then_some(TableHealth { table, stream, state, reason })
     }
 
     /// Warns of a truncate record, unless the stream is known to have changes.

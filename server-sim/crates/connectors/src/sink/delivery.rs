@@ -156,7 +156,8 @@ impl StreamContext {
 
     /// Finds out whether the table is the copy of a captured one, and reports it if the stream has lost its start.
     async fn check_copy(&self) -> Result<(), Failure> {
-        if self.is_copy() || !self.keeps_table() || self.run.settings.input == Input::Rows {
+        let keeps_rows = self.keeps_table() || self.writes_files();
+        if self.is_copy() || !keeps_rows || self.run.settings.input == Input::Rows {
             return Ok(());
         }
         self.is_copy.store(are_wrapped(&self.source_properties().await?), Ordering::Relaxed);
@@ -231,7 +232,7 @@ impl StreamContext {
     ) -> Result<SinkReader, Failure> {
         let shards =
             self.stream.shards.iter().map(|shard| (shard.id, offsets.get(&shard.id).map(|at| at.next())));
-        let opened = match self.is_copy() && shards.len() > 1 {
+        let opened = match self.is_copy() && self.keeps_table() && shards.len() > 1 {
             true => TimeOrder::open(log.clone(), shards, limits).map(Shards::ByTime),
             false => Tailer::open(log.clone(), shards, limits).map(Shards::InTurn),
         };

@@ -128,6 +128,12 @@ impl StreamContext {
         self.extension().changes && self.run.sync_modes.iter().any(|mode| mode == "overwrite")
     }
 
+    /// Whether the destination is the included sink `files` or `s3`.
+    pub fn writes_files(&self) -> bool {
+        let is_export = |sources: &SourceSchemas| ["files", "s3"].contains(&sources.definition.type_name());
+        self.run.program.is_included() && self.sources().is_some_and(is_export)
+    }
+
     /// Whether the destination has the extension `tables`.
     pub fn has_tables(&self) -> bool {
         self.sources().is_some_and(|sources| sources.definition.has_tables())

@@ -6,13 +6,13 @@ use super::target::Target;
 use crate::airbyte::extension::Truncate;
 use crate::run::{Failure, Run};
 use crate::task_log::Level;
-use hstream_store::FIRST_LSN;
+use hstream_store::{FIRST_LSN, ShardId};
 use hstreamdb_proto::change::field::TRUNCATE_RECORD;
 
 /// The rows that the copies of a stream have before a snapshot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum EarlierRows {
-    /// The stream has never had a record.
+    /// The stream has never had a record, as far as the server knows.
     None,
     /// The snapshot replaces them.
     Own,
@@ -53,8 +53,13 @@ pub(super) async fn earlier_rows(
     if !target.has_records {
         let shards: Vec<_> = stream.shards.iter().map(|shard| shard.id).collect();
         run.records.catch_up(&shards).await?;
-        // A stream whose records have expired does not count as empty, because its tables still have the rows.
-        if shards.iter().all(|shard| run.records.tail(*shard).is_ok_and(|tail| tail < FIRST_LSN)) {
+        // A stream whose records have expired does not count as empty, because its tables still have the rows. The
+        // same holds for the records that a restore has lost.
+        let is_unused = |&shard: &ShardId| {
+            run.records.tail(shard).is_ok_and(|tail| tail < FIRST_LSN)
+                && run.records.first_lsn_since_restore(shard).is_none()
+        };
+        if shards.iter().all(is_unused) {
             return Ok(if is_shared { EarlierRows::Shared } else { EarlierRows::None });
         }
     }

@@ -196,8 +196,7 @@ impl Table {
             _ if has_gap => (Stale, LOST_CHANGES),
             _ if had_rows && !is_replaced => (
                 Stale,
-                "it had rows before the sink wrote it, and no snapshot has replaced them; reset the table in the source, or if it \
-                 is empty there, delete these rows and reset it in the sink",
+                "it had rows before the sink wrote it, and no snapshot has replaced them; reset the table in the source",
             ),
             CatchingUp => (CatchingUp, self.commit.reason.as_str()),
             InSync if is_partial => (CatchingUp, "a large transaction is being applied in parts"),

@@ -92,6 +92,8 @@ impl Recovered {
         earlier.values_mut().for_each(|table| table.condition.open_snapshot = None);
         recovered.tables.extend(earlier.into_values());
         for table in recovered.tables.iter_mut().filter(|table| !resumed.contains(&table.name)) {
+            let earlier = recovered.last.table(table.stream.id.0);
+            table.is_reset = earlier.is_some_and(|earlier| earlier.state == TableState::InSync);
             table.condition.await_snapshot();
         }
         if !discarded.is_empty() {

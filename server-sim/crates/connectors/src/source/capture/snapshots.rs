@@ -57,8 +57,11 @@ impl Capture<'_> {
         output: &mut Output<'_>,
     ) -> Result<(), Failure> {
         self.sequence.check_between("the start of a snapshot")?;
-        let earlier = earlier_rows(self.run, self.context, &output.targets[index]).await?;
         let table = &self.tables[index];
+        let earlier = match earlier_rows(self.run, self.context, &output.targets[index]).await? {
+            EarlierRows::None if table.is_reset => EarlierRows::Own,
+            earlier => earlier,
+        };
         // A source may announce a snapshot early, and again before its rows.
         let is_announced = table.snapshot.as_ref().is_some_and(|open| open.rows == 0 && !open.is_continued);
         if table.condition.is_in_snapshot && !is_announced {

@@ -19,6 +19,8 @@ pub(super) struct Table {
     pub stream: Arc<Stream>,
     /// Whether this run has a target for it.
     pub is_captured: bool,
+    /// Whether a user has reset it since the last run. Its copies may then have rows that its stream never had.
+    pub is_reset: bool,
     pub condition: Condition,
     /// The position of the last record in each shard. It may be missing if an entry covers that record.
     pub written: BTreeMap<ShardId, Position>,
@@ -40,6 +42,7 @@ impl Table {
             name,
             stream,
             is_captured: false,
+            is_reset: false,
             condition: Condition::default(),
             written: BTreeMap::new(),
             snapshot: None,
