@@ -12,8 +12,12 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::io::BufReader;
 use tokio_rustls::rustls::Error as RustlsError;
 use tokio_rustls::rustls::pki_types::ServerName;
+
+/// Without a buffer, rustls reads 4 KiB per system call.
+const READ_BUFFER_BYTES: usize = 64 * 1024;
 
 const PLAINTEXT_REFUSED: &str = "it does not use TLS, and this node has --internal-tls require; use \
     --internal-tls prefer until all nodes have a certificate";
@@ -69,6 +73,7 @@ impl NodeTransport for InternalTransport {
     async fn dial(&self, net: &Net, to: SocketAddr) -> io::Result<Box<dyn NodeStream>> {
         let socket = net.connect(to).await?;
         let Some(certificates) = &self.certificates else { return Ok(self.plaintext.count(socket)) };
+        let socket = BufReader::with_capacity(READ_BUFFER_BYTES, socket);
         let error = match certificates.connector().connect(ServerName::from(to.ip()), socket).await {
             Ok(stream) => return Ok(self.tls.count(stream)),
             Err(error) => error,
@@ -104,6 +109,7 @@ impl NodeTransport for InternalTransport {
             return Ok(Some(self.plaintext.count(socket)));
         }
         let Some(certificates) = &self.certificates else { return Err(io::Error::other(TLS_NOT_SET)) };
+        let socket = BufReader::with_capacity(READ_BUFFER_BYTES, socket);
         match certificates.acceptor().accept(socket).await {
             Ok(stream) => Ok(Some(self.tls.count(stream))),
             Err(error) => {
