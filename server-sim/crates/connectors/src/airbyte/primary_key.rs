@@ -1,6 +1,7 @@
 //! Derives the partition key of a record from its primary key.
 
 use super::json_path::{find, string};
+use chrono::DateTime;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
@@ -54,15 +55,23 @@ impl PrimaryKey {
 
     /// Returns a hash of the key of `data`, or `None` if a column is null or missing.
     ///
-    /// `1`, `1.0` and `"1"` have the same hash, because they are one key in a table.
+    /// `1`, `1.0` and `"1"` have the same hash, because they are one key in a table. So have two spellings of a time.
     pub(crate) fn hash(&self, data: &str) -> Option<u64> {
         let mut hash = 0;
         for path in &self.columns {
             let value = find(data, path).filter(|value| *value != "null")?;
             let text = string(value).unwrap_or_else(|| without_zero_fraction(value).into());
-            hash = xxh3_64_with_seed(text.as_bytes(), hash);
+            hash = match DateTime::parse_from_rfc3339(&text) {
+                Ok(time) => xxh3_64_with_seed(&time.timestamp_micros().to_le_bytes(), hash),
+                Err(_) => xxh3_64_with_seed(text.as_bytes(), hash),
+            };
         }
         Some(hash)
+    }
+
+    /// Returns whether `data` lacks a column altogether, as the records from before a change of the key can.
+    pub(crate) fn is_absent(&self, data: &str) -> bool {
+        self.columns.iter().any(|path| find(data, path).is_none())
     }
 
     /// Returns the top-level fields of `data` that contain its key, as JSON text by name.

@@ -88,6 +88,7 @@ impl SecretPaths {
         let is = |key: &str, value: &Value| schema.get(key) == Some(value);
         if !path.is_empty()
             && (is("airbyte_secret", &true.into())
+                || is("airbyte_secret", &"true".into())
                 || is("ui:type", &"secret".into())
                 || is("format", &"password".into())
                 || is("writeOnly", &true.into()))
@@ -168,7 +169,7 @@ impl SecretPaths {
         }
         Err(format!(
             "a change of the connector's own configuration must contain its secrets, because it could send them to another place; \
-             give again: {}",
+             one that the program has stored itself can be null; give again: {}",
             named(&missing)
         ))
     }

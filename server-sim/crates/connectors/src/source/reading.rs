@@ -4,6 +4,7 @@
 use super::capture::{Capture, Recovered};
 use super::confirmations::Confirmations;
 use super::context::SourceContext;
+use super::deletions;
 use super::envelopes::Envelopes;
 use super::idle_timer::IdleTimer;
 use super::outcome::Errors;
@@ -56,6 +57,8 @@ pub(super) struct Reading<'r> {
     /// The counts over all streams, for states that cover all.
     tally: Tally,
     errors: Errors,
+    /// Whether the source has logged an error in this run.
+    has_logged_error: bool,
     idle_timer: IdleTimer,
     /// Reusable buffers for the current record.
     key: String,
@@ -86,6 +89,7 @@ impl<'r> Reading<'r> {
             envelopes: Envelopes::default(),
             tally: Tally::default(),
             errors: Errors::default(),
+            has_logged_error: false,
             idle_timer: IdleTimer::new(run.program.stall, run.progress.clone()),
             key: String::new(),
             emitted_at: String::new(),
@@ -238,6 +242,10 @@ impl<'r> Reading<'r> {
                 }
                 _ => {}
             }
+        }
+        let is_error = matches!(&message, Some(Message::Log(entry)) if entry.level == Level::ERROR);
+        if is_error && !std::mem::replace(&mut self.has_logged_error, true) {
+            Box::pin(deletions::distrust_unfinished(self.run, &self.output.targets)).await?;
         }
         match Message::log(message, &line, &self.run.log) {
             Some(Message::Record(record)) => {

@@ -43,6 +43,8 @@ pub(super) struct Comparison<'a, 'r> {
     pub start: &'a Tails,
     /// Maximum number of hashes in memory. At least 1.
     pub max_keys: usize,
+    /// Whether the complete read has a record without a key. Such records then say nothing about a new key.
+    pub has_keyless_rows: bool,
 }
 
 impl Comparison<'_, '_> {
@@ -64,7 +66,7 @@ impl Comparison<'_, '_> {
     }
 
     /// Collects the keys of the read, including those that it has already deleted. Returns a reason to distrust it.
-    async fn collect(&self, keys: &mut KeyRange) -> Result<Option<Caveat>, Failure> {
+    async fn collect(&mut self, keys: &mut KeyRange) -> Result<Option<Caveat>, Failure> {
         let end = tails(self.run, &self.target.stream).await?;
         let mut scan = Scan::open(self.run, self.start, &end)?;
         let mut has_rows = false;
@@ -72,7 +74,10 @@ impl Comparison<'_, '_> {
         while let Some(records) = scan.next(&self.target.name).await? {
             for record in &records {
                 let Content::Object(data) = Content::read(record, &mut scratch) else { continue };
-                let Some(hash) = self.target.key().hash(data) else { continue };
+                let Some(hash) = self.target.key().hash(data) else {
+                    self.has_keyless_rows = true;
+                    continue;
+                };
                 has_rows = has_rows || !is_deletion(data);
                 keys.insert(hash);
             }
@@ -93,7 +98,12 @@ impl Comparison<'_, '_> {
         while let Some(records) = scan.next(&self.target.name).await? {
             for record in &records {
                 let Content::Object(data) = Content::read(record, &mut scratch) else { continue };
-                let Some(hash) = self.target.key().hash(data) else { continue };
+                let Some(hash) = self.target.key().hash(data) else {
+                    if !self.has_keyless_rows && self.target.key().is_absent(data) {
+                        outcome.caveat = Some(Caveat::KeyChanged);
+                    }
+                    continue;
+                };
                 if !keys.lacks(hash) || is_deletion(data) {
                     continue;
                 }

@@ -27,6 +27,9 @@ pub(super) struct Mark {
     pub compared: Tails,
     /// The start of the current read, if all its rows so far are known to follow it.
     pub start: Option<Tails>,
+    /// The time at which a comparison last found that it cannot know the keys of earlier reads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keys_lost_ms: Option<u64>,
 }
 
 /// The marks of a source, by the id of the target stream.

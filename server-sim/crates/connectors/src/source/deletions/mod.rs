@@ -19,7 +19,7 @@ use crate::run::{Failure, Run};
 use crate::suggestions::list;
 use crate::task_log::Level;
 use comparison::{Comparison, Outcome};
-use hstream_store::{FIRST_LSN, memory};
+use hstream_store::{FIRST_LSN, memory, now_ms};
 use marks::{Mark, Marks, tails};
 use std::collections::BTreeMap;
 use tokio::sync::Mutex;
@@ -31,6 +31,8 @@ const KEY_BYTES: usize = 20;
 /// Small in tests, so that they take several passes.
 const MAX_KEYS: usize = if cfg!(test) { 16 } else { 4_000_000 };
 const MIN_KEYS: usize = 16;
+/// The time for which runs repeat a lasting caveat. The server cannot know when the copies are repaired.
+const REMINDER_MS: u64 = 7 * 24 * 3600 * 1000;
 
 /// Held during a comparison, so that the memory does not grow with the number of sources.
 static TURN: Mutex<()> = Mutex::const_new(());
@@ -47,6 +49,9 @@ enum Caveat {
     Shared,
     ReadRemoved,
     EarlierRemoved,
+    KeyChanged,
+    Restored,
+    LostRecently,
 }
 
 impl Caveat {
@@ -56,7 +61,9 @@ impl Caveat {
             Caveat::NoFullRead => "\"delete_missing_rows\" applies only to streams that are read in full",
             Caveat::NoKey => "the source declares no key; set \"primary_key\"",
             Caveat::Incomplete => "the source did not report a complete read",
-            Caveat::Partial => "a record was skipped, or the read continued one whose start is unknown",
+            Caveat::Partial => {
+                "the source logged an error, a record was skipped, or the read continued one whose start is unknown"
+            }
             Caveat::Empty => "the read had no row with a key, which may be an error that the source ignores",
             Caveat::Shared => "another source connector writes the same target stream",
             Caveat::ReadRemoved => "records of this read were trimmed or lost; keep records for longer",
@@ -64,7 +71,23 @@ impl Caveat {
                 "records of earlier reads were trimmed or lost, so their keys are unknown; keep records for longer \
                  than the interval and two runs"
             }
+            Caveat::KeyChanged => {
+                "earlier records lack a field of the current key; create their copies again"
+            }
+            Caveat::Restored => {
+                "the server was restored, so the keys from after the backup are unknown; create the copies outside \
+                 the server again"
+            }
+            Caveat::LostRecently => {
+                "within the last seven days, a trim, a restore or a new key left the keys of earlier reads unknown; \
+                 create the copies from before that again"
+            }
         }
+    }
+
+    /// Whether no later read can delete the remaining rows.
+    fn is_lasting(self) -> bool {
+        matches!(self, Caveat::EarlierRemoved | Caveat::KeyChanged | Caveat::Restored)
     }
 
     fn warn(self, run: &Run, streams: &[StreamName]) {
@@ -105,17 +128,30 @@ fn has_state(target: &Target, targets: &Targets, states: &States) -> bool {
 /// Stores that the current read of a stream lacks a row that still exists. Namespaces do not count, because some
 /// sources omit them in records.
 pub(super) async fn distrust(run: &Run, targets: &Targets, name: &str) -> Result<(), Failure> {
+    forget_starts(run, targets, |target| target.name.name == name).await
+}
+
+/// Stores that any unfinished read may lack rows, because the source has logged an error. A manifest's runner does that
+/// for a page that it cannot parse, and then reports the stream as complete.
+pub(super) async fn distrust_unfinished(run: &Run, targets: &Targets) -> Result<(), Failure> {
+    forget_starts(run, targets, |target| target.status != Some(Status::Complete)).await
+}
+
+async fn forget_starts(
+    run: &Run,
+    targets: &Targets,
+    selects: impl Fn(&Target) -> bool,
+) -> Result<(), Failure> {
     if !run.settings.delete_missing_rows {
         return Ok(());
     }
     let mut marks = Marks::load(run).await?;
-    for target in targets.iter().filter(|target| target.name.name == name) {
+    let mut has_changed = false;
+    for target in targets.iter().filter(|target| selects(target)) {
         let start = marks.0.get_mut(&target.stream.id.0).and_then(|mark| mark.start.take());
-        if start.is_some() {
-            marks.save(run).await?;
-        }
+        has_changed |= start.is_some();
     }
-    Ok(())
+    if has_changed { marks.save(run).await } else { Ok(()) }
 }
 
 /// Warns that a failed run has deleted nothing.
@@ -146,7 +182,12 @@ pub(super) async fn finish<'r>(
     for position in positions {
         let name = output.targets[position].name.clone();
         let outcome = match marks.0.get_mut(&output.targets[position].stream.id.0) {
-            Some(mark) => compare(run, context, output, position, mark).await?,
+            Some(mark) => {
+                let is_restored = precedes_restore(run, &output.targets[position], mark);
+                let outcome = compare(run, context, output, position, mark).await?;
+                let caveat = outcome.caveat.or(is_restored.then_some(Caveat::Restored));
+                Outcome { caveat: remind(mark, caveat), ..outcome }
+            }
             None => Outcome { deleted: 0, caveat: Some(Caveat::NoKey) },
         };
         if outcome.deleted > 0 {
@@ -161,6 +202,24 @@ pub(super) async fn finish<'r>(
         caveat.warn(run, &streams);
     }
     marks.save(run).await
+}
+
+/// Returns whether the store was restored since the last comparison. Other systems may have rows that it has lost.
+fn precedes_restore(run: &Run, target: &Target, mark: &Mark) -> bool {
+    target.stream.shards.iter().all(|shard| {
+        let compared = mark.compared.get(&shard.id).copied().unwrap_or_default();
+        run.records.first_lsn_since_restore(shard.id).is_some_and(|first| compared < first)
+    })
+}
+
+/// Notes a lasting caveat. Returns `caveat`, or else the reminder of an earlier one.
+fn remind(mark: &mut Mark, caveat: Option<Caveat>) -> Option<Caveat> {
+    let now = now_ms();
+    if caveat.is_some_and(Caveat::is_lasting) {
+        mark.keys_lost_ms = Some(now);
+    }
+    mark.keys_lost_ms.take_if(|lost| now.saturating_sub(*lost) > REMINDER_MS);
+    caveat.or(mark.keys_lost_ms.map(|_| Caveat::LostRecently))
 }
 
 /// Ends the read of one stream. Its mark advances only if all known vanished keys are deleted.
@@ -190,9 +249,11 @@ async fn compare<'r>(
     let _turn = TURN.lock().await;
     let max_keys = (memory::limit().bytes / MEMORY_DIVISOR / KEY_BYTES).clamp(MIN_KEYS, MAX_KEYS);
     let appender = &mut output.appender;
-    let outcome =
-        Comparison { run, target, appender, compared: &mark.compared, start: &start, max_keys }.run().await?;
-    if matches!(outcome.caveat, None | Some(Caveat::EarlierRemoved)) {
+    let compared = &mark.compared;
+    let comparison =
+        Comparison { run, target, appender, compared, start: &start, max_keys, has_keyless_rows: false };
+    let outcome = comparison.run().await?;
+    if outcome.caveat.is_none_or(Caveat::is_lasting) {
         mark.compared = start;
     }
     Ok(outcome)

@@ -9,6 +9,7 @@ use hstream_store::{Expect, LogStore as _};
 /// A full-refresh stream with a key.
 const ITEMS: &str = r#"{"name":"items","json_schema":{},"supported_sync_modes":["full_refresh"],"source_defined_primary_key":[["id"]]}"#;
 const COMPLETE: &str = "status items COMPLETE";
+const ERROR_LINE: &str = r#"echo '{"type":"LOG","log":{"level":"ERROR","message":"the page is not JSON"}}'"#;
 
 async fn harness() -> Harness {
     let mut harness = Harness::new().await;
@@ -89,6 +90,7 @@ async fn a_failed_incomplete_or_empty_read_deletes_nothing_and_its_rows_are_not_
         (rows("null", COMPLETE), "no row with a key"),
         (rows("1 4", "status items INCOMPLETE"), "did not report a complete read"),
         (rows("1", "true"), "did not report a complete read"),
+        (rows("1", &format!("{ERROR_LINE}; {COMPLETE}")), "logged an error"),
     ] {
         keeps(&mut harness, ITEMS, &read, reason).await;
     }
@@ -127,7 +129,8 @@ async fn trimmed_records_are_reported_and_cause_no_deletion() {
     deletes(&mut harness, &rows("1 2", COMPLETE), &[]).await;
     trim_all(&harness).await;
     keeps(&mut harness, ITEMS, &rows("1 3", COMPLETE), "earlier reads were trimmed").await;
-    deletes(&mut harness, &rows("1 4", COMPLETE), &["3"]).await;
+    let (deleted, warnings) = deleted_by(&mut harness, ITEMS, &rows("1 4", COMPLETE)).await;
+    assert!(deleted == ["3"] && warnings.contains("seven days"), "{deleted:?}, {warnings}");
 
     keeps(&mut harness, ITEMS, &rows("1", r#"state items '{"page":2}' 1; exit 1"#), "the run failed").await;
     trim_all(&harness).await;
@@ -170,6 +173,16 @@ async fn a_deletion_has_the_fields_of_the_key_and_the_spelling_of_a_key_does_not
     let last = harness.texts("items").await.pop().unwrap();
     let start = r#"{"at":{"site":"a"},"id":123456789012345678901234567890,"_ab_cdc_deleted_at":"20"#;
     assert!(last.starts_with(start), "{last}");
+}
+
+#[tokio::test]
+async fn another_spelling_of_a_time_deletes_nothing_and_a_new_key_warns() {
+    let mut harness = harness().await;
+    let read = |fields: &str| format!("record items '{{{fields}}}'; {COMPLETE}");
+    deletes(&mut harness, &read(r#""id":"2027-01-05T10:00:00Z""#), &[]).await;
+    deletes(&mut harness, &read(r#""id":"2027-01-05T11:00:00.000+01:00""#), &[]).await;
+    let offers = ITEMS.replace(r#"[["id"]]"#, r#"[["uuid"]]"#);
+    keeps(&mut harness, &offers, &read(r#""uuid":"a""#), "lack a field of the current key").await;
 }
 
 #[tokio::test]
