@@ -120,7 +120,7 @@ class Bank:
             "DELETE FROM cards WHERE id > 1",
             f"DELETE FROM owners WHERE id > {OWNERS}",
             f"INSERT INTO owners VALUES ({turn}, 'guest')",
-            f"INSERT INTO cards VALUES ({turn}, {turn})",
+            f"INSERT INTO cards (id, holder) VALUES ({turn}, {turn})",
         ]
         edit = [f"UPDATE documents SET turn = {turn} WHERE id = 1"]
         choices = [([], []), (["owners", "cards"], new_card), (["documents"], edit)]
