@@ -1,4 +1,4 @@
-"""Runs the code in the guides. README.md has the conventions."""
+"""Runs the code in the guides and the examples of the reference. README.md has the conventions."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from run import Failure, Run
 from server import ROOT
 from workspace import link_node_modules
 
-_PAGES = ["README.md", "docs/guides"]
+_PAGES = ["README.md", "docs/guides", "docs/reference"]
 #: Runs mostly wait for their programs and servers.
 _AT_ONCE = 2 * len(os.sched_getaffinity(0))
 

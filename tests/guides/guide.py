@@ -1,4 +1,4 @@
-"""Parses a guide into steps, and finds the code that no test would run."""
+"""Parses a guide or the example of a reference page into steps, and finds the code that no test would run."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from pages import Block, blocks
 
 LANGUAGES = ("python", "js", "rust", "erlang")
 SKELETON_MARK = "Your code goes here"
+#: The edition that the reference describes.
+EDITION = "2028"
 
 _RUNNABLE = (*LANGUAGES, "sh", "sql")
 _OTHER_SPELLINGS = ("bash", "shell", "console", "py", "javascript", "mjs", "ts", "typescript", "rs", "erl", "elixir")
@@ -60,6 +62,10 @@ class Guide:
     faults: list[tuple[int, str]] = field(default_factory=list)
 
     @property
+    def is_reference(self) -> bool:
+        return self.page.startswith("docs/reference/")
+
+    @property
     def languages(self) -> list[str]:
         return [language for language in LANGUAGES if any(language in step.blocks for step in self.steps)]
 
@@ -87,6 +93,16 @@ def _parts(root: Path, page: str, text: str) -> list[Comment | list[Block]]:
             name, _, value = found[1].partition(":")
             parts[line] = Comment(line, name.strip(), value.strip())
     return [parts[line] for line in sorted(parts)]
+
+
+def _of_example(parts: list[Comment | list[Block]], text: str) -> Iterator[Comment | list[Block]]:
+    """The parts below the heading "Example", and the comments that concern the whole page."""
+    section = re.search(r"^## Example$.*?(?=^## |\Z)", text, re.DOTALL | re.MULTILINE)
+    first, last = (text.count("\n", 0, offset) + 1 for offset in section.span()) if section else (0, 0)
+    for part in parts:
+        line = part.line if isinstance(part, Comment) else part[0].line
+        if first <= line <= last or (isinstance(part, Comment) and part.name in ("needs", "only")):
+            yield part
 
 
 def _steps(group: list[Block], marks: set[str]) -> Iterator[Step]:
@@ -128,7 +144,8 @@ def parse(root: Path, page: str) -> Guide:
     # The step that a `text` block would belong to.
     printing: Step | None = None
     saved: list[Block] = []
-    for part in _parts(root, page, text):
+    parts = _parts(root, page, text)
+    for part in _of_example(parts, text) if guide.is_reference else parts:
         if isinstance(part, Comment):
             _take_comment(guide, part, marks)
             continue

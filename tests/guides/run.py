@@ -10,7 +10,7 @@ from typing import Callable
 
 import programs
 from expectation import difference, is_table, matches
-from guide import Guide, Step
+from guide import EDITION, Guide, Step
 from ports import Ports
 from process import DEADLINE_SECONDS, Process, wait_until
 from rust import Compiled
@@ -52,6 +52,8 @@ class Run:
     def follow(self, scratch: Path, compiled: dict[str, Compiled]) -> None:
         self._compiled = compiled
         with closing(self.ports), Workspace(scratch / self.name, self.ports, self.language) as self._workspace:
+            if self.guide.is_reference:
+                self._workspace.environment["HSTREAM_EDITION"] = EDITION
             if "postgresql" in self.guide.needs:
                 self._workspace.start_postgresql()
             if "PyPI" in self.guide.needs:

@@ -49,6 +49,14 @@ class Conventions(unittest.TestCase):
         self.assertEqual(parsed(three + block("erlang"), page).faults, [])
         self.assertEqual(parsed("<!-- only: python -->\n" + block("python"), page).faults, [])
 
+    def test_only_the_example_of_a_reference_page_runs(self) -> None:
+        start, rest = "<!-- needs: no server -->\n" + block("text"), "## Rules\n\n<!-- other -->\n" + block("bash")
+        example = "## Example\n\n" + block("sh", "one") + "### More\n\n" + block("sh", "two")
+        guide = parsed(start + example + rest, "docs/reference/x.md")
+        self.assertEqual([step.text for step in guide.steps], ["one\n", "two\n"])
+        self.assertEqual((guide.needs, guide.faults), ({"no server"}, []))
+        self.assertEqual(parsed(start + rest, "docs/reference/x.md").steps, [])
+
 
 class Output(unittest.TestCase):
     def test_only_the_ellipsis_is_a_wildcard(self) -> None:
