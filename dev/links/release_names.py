@@ -8,7 +8,7 @@ from typing import Iterator, Mapping
 #: The page with the table. It is the first one that has the column "Commit".
 NAMES_PAGE = "docs/compatibility/README.md"
 #: Pages for contributors, who need the commits to find a release's source.
-NOT_MANUAL = ("docs/decisions/", "docs/development/", "dev/", "tests/", "ARCHITECTURE.md", "CHANGELOG.md")
+NOT_MANUAL = ("docs/development/", "dev/", "tests/", "ARCHITECTURE.md", "CHANGELOG.md")
 
 
 def released_commits(script: str) -> list[str]:

@@ -100,8 +100,8 @@ class ReleaseNames(unittest.TestCase):
     def test_any_length_of_a_released_commit_fails(self) -> None:
         self.assertEqual(self.lines("docs/guides/backup.md", "(abc1234)\n`def6789ab`\n1f3a9c2e"), [1, 2])
 
-    def test_decisions_and_code_may_have_commits(self) -> None:
-        self.assertEqual(self.lines("docs/decisions/0019-leases.md", "abc12345"), [])
+    def test_pages_for_contributors_and_code_may_have_commits(self) -> None:
+        self.assertEqual(self.lines("docs/development/releasing.md", "abc12345"), [])
         self.assertEqual(self.lines("cli/src/main.rs", "abc12345"), [])
 
 
