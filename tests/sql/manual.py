@@ -1,4 +1,4 @@
-"""Runs every `sql` example of the manual."""
+"""Runs the `sql` blocks of the reference, except those under "Example", which tests/guides runs."""
 
 from __future__ import annotations
 
@@ -39,7 +39,8 @@ PREPARATIONS = {"subqueries.md": ["CREATE VIEW worst AS SELECT line, MAX(delay) 
 
 
 def statements(page: Path) -> list[str]:
-    blocks = re.findall(r"^```sql\n(.*?)^```", page.read_text(), re.DOTALL | re.MULTILINE)
+    text = re.sub(r"^## Example$.*?(?=^## |\Z)", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
+    blocks = re.findall(r"^```sql\n(.*?)^```", text, re.DOTALL | re.MULTILINE)
     return [statement.strip() for block in blocks for statement in block.split(";\n") if statement.strip()]
 
 
