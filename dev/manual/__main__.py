@@ -42,6 +42,7 @@ GROUPS = {
         "server-sim/packages/README.md",
         "server-sim/packages/python/README.md",
         "server-sim/packages/npm/README.md",
+        "docs/getting-started/installation.md",
     ],
     "release": ["docs/development/releasing.md"],
 }

@@ -12,5 +12,6 @@ LEFT_OUT = {
     "node npm/": _SUITE,
     "dev/build.sh": _SUITE,
     "bindings-python/": _SUITE,
+    "docker ": "the tests have no container runtime",
     "dev/release/version.py": "`dev/release/test.sh` does it in a clone of its own",
 }
