@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Checks and builds the documentation. `docs.sh links` checks all links and anchors between Markdown files, the pages,
-# headings and decisions that any file names, the site's navigation, that the manual names no release by its commit, and
-# that the Rust quick start matches the tested example.
+# headings and decisions that any file names, the site's navigation, that the manual names no release by its commit,
+# that the written reference describes only the present, and that the Rust quick start matches the tested example.
 # `docs.sh site` builds the site in target/site.
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from typing import Iterator
 
+import present
 import release_names
 import summary
 from mentions import fault, mentions
@@ -38,6 +39,7 @@ def faults(files: dict[str, str]) -> Iterator[str]:
     pages = [name.partition("/")[2] for name in files if name.startswith("docs/") and name.endswith(".md")]
     yield from (f"docs/SUMMARY.md: {message}" for message in summary.faults(files["docs/SUMMARY.md"], pages))
     yield from release_names.faults(files, release_names.released_commits(files["dev/releases.sh"]))
+    yield from present.faults(files)
 
 
 if __name__ == "__main__":

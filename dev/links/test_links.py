@@ -1,9 +1,10 @@
-"""Tests of the checks of mentions, of the navigation and of release names."""
+"""Tests of the checks of mentions, of the navigation, of release names and of remarks on the past."""
 
 from __future__ import annotations
 
 import unittest
 
+import present
 import release_names
 import summary
 from mentions import anchors, fault, mentions
@@ -103,6 +104,28 @@ class ReleaseNames(unittest.TestCase):
     def test_pages_for_contributors_and_code_may_have_commits(self) -> None:
         self.assertEqual(self.lines("docs/development/releasing.md", "abc12345"), [])
         self.assertEqual(self.lines("cli/src/main.rs", "abc12345"), [])
+
+
+class Present(unittest.TestCase):
+    def lines(self, text: str, name: str = "docs/reference/page.md") -> list[int]:
+        files = {
+            ".gitattributes": "docs/reference/flags.md linguist-generated\n",
+            "docs/compatibility/releases/0.6-views.md": "",
+            "docs/compatibility/releases/1.0.md": "",
+        }
+        return [int(message.split(":")[1]) for message in present.faults({**files, name: text})]
+
+    def test_releases_and_behaviour_without_the_edition_fail(self) -> None:
+        text = "```\n```\nSince 1.0.\nIn 0.6.0, too.\nWithout an\nedition, or without the edition"
+        self.assertEqual(self.lines(text), [3, 4, 5, 6])
+
+    def test_links_code_and_amounts_pass(self) -> None:
+        for text in ("[In 1.0, without the edition](1.0.md)", "`1.0`", "```sql\nSELECT 1.0\n```", "0.6 s, 11.0, 1.05"):
+            self.assertEqual(self.lines(text), [], text)
+
+    def test_generated_pages_and_other_folders_pass(self) -> None:
+        self.assertEqual(self.lines("1.0", "docs/reference/flags.md"), [])
+        self.assertEqual(self.lines("1.0", "docs/guides/page.md"), [])
 
 
 if __name__ == "__main__":
