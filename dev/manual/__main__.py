@@ -32,6 +32,8 @@ GROUPS = {
         "docs/getting-started/rust.md",
         "docs/getting-started/erlang.md",
         "docs/getting-started/sql.md",
+        # The next page needs the server that this one installs.
+        "docs/getting-started/installation.md",
         "docs/reference/clients/testing.md",
     ],
     "installs": [
@@ -42,7 +44,6 @@ GROUPS = {
         "server-sim/packages/README.md",
         "server-sim/packages/python/README.md",
         "server-sim/packages/npm/README.md",
-        "docs/getting-started/installation.md",
     ],
     "release": ["docs/development/releasing.md"],
 }
