@@ -72,6 +72,9 @@ pub const CAPABILITY_EXECUTE: &str = "execute";
 /// Capability: the server applies [`EDITION`] 2027.
 pub const CAPABILITY_EDITION_2027: &str = "edition-2027";
 
+/// Capability: the server applies [`EDITION`] 2028.
+pub const CAPABILITY_EDITION_2028: &str = "edition-2028";
+
 /// Request metadata of the calls that run SQL or create a connector: the year of the edition whose values apply to the
 /// options that the request does not set. Servers before 0.9 ignore it.
 pub const EDITION: &str = "x-hstream-edition";

@@ -116,3 +116,27 @@ pub(super) static E2027: &[Entry] = &[
         without: "It returns at its timeout, and another worker may run the record beside that call.",
     },
 ];
+
+pub(super) static E2028: &[Entry] = &[
+    Entry {
+        scope: Scope::Client,
+        option: "retry_open",
+        value: "true",
+        with: "Opening a producer or a reader outlasts a restart of the server.",
+        without: "It fails after about a second.",
+    },
+    Entry {
+        scope: Scope::Handler,
+        option: "hold_key_ms",
+        value: "120000",
+        with: "A failed record keeps its place in its key for two minutes, while other keys continue.",
+        without: "Later records of its key overtake it at once.",
+    },
+    Entry {
+        scope: Scope::Handler,
+        option: "stop_lets_jobs_finish",
+        value: "true",
+        with: "On a job queue, a stop signals the running calls only shortly before its timeout.",
+        without: "It signals them at once.",
+    },
+];

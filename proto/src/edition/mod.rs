@@ -3,15 +3,20 @@
 //! An entrance turns the caller's edition into options. No other code knows it, and no resource stores it.
 
 mod client;
+mod erlang;
 mod server;
+mod session;
 
+use crate::metadata::{CAPABILITY_EDITION_2027, CAPABILITY_EDITION_2028};
 use std::{fmt, str::FromStr};
 
-/// A set of defaults, named after its year.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A set of defaults, named after its year. It has all entries of the earlier editions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Edition {
     /// The edition of release 0.9.
     E2027 = 2027,
+    /// The edition of release 1.0.
+    E2028 = 2028,
 }
 
 /// The kind of option that an entry sets.
@@ -31,10 +36,14 @@ pub enum Scope {
     Consumer,
     /// An option of handlers.
     Handler,
+    /// An option that only the Erlang binding has.
+    Erlang,
     /// An option of a SQL statement.
     Statement,
     /// An option of a database sink.
     Sink,
+    /// An option of the statements and sinks of a session on the PostgreSQL port, or one of its settings.
+    Session,
     /// A flag of the server.
     Server,
 }
@@ -50,21 +59,43 @@ pub struct Entry {
     pub value: &'static str,
     /// The behaviour with this value, for the manual.
     pub with: &'static str,
-    /// The behaviour without an edition, for the manual.
+    /// The behaviour without this entry, for the manual.
     pub without: &'static str,
 }
 
 impl Edition {
+    /// All editions, from the oldest.
+    pub const ALL: [Edition; 2] = [Edition::E2027, Edition::E2028];
+
+    /// The edition for new programs.
+    pub const NEWEST: Edition = Edition::E2028;
+
     /// Returns the year.
     pub const fn year(self) -> u16 {
         self as u16
     }
 
+    /// Returns the capability with which a server announces that it applies this edition.
+    pub const fn capability(self) -> &'static str {
+        match self {
+            Edition::E2027 => CAPABILITY_EDITION_2027,
+            Edition::E2028 => CAPABILITY_EDITION_2028,
+        }
+    }
+
+    /// Returns the entries that this edition added.
+    pub fn added_entries(self) -> impl Iterator<Item = &'static Entry> {
+        let tables = match self {
+            Edition::E2027 => [client::E2027, &[], server::E2027, &[]],
+            Edition::E2028 => [client::E2028, erlang::E2028, server::E2028, session::E2028],
+        };
+        tables.into_iter().flatten()
+    }
+
     /// Returns all entries.
     pub fn entries(self) -> impl Iterator<Item = &'static Entry> {
-        match self {
-            Edition::E2027 => client::E2027.iter().chain(server::E2027),
-        }
+        let included = Edition::ALL.into_iter().filter(move |edition| *edition <= self);
+        included.flat_map(Edition::added_entries)
     }
 
     /// Returns the names and values of the options in one scope.
@@ -79,7 +110,8 @@ impl FromStr for Edition {
     fn from_str(year: &str) -> Result<Self, String> {
         match year.trim() {
             "2027" => Ok(Edition::E2027),
-            _ => Err("unknown edition; this release has the edition 2027".to_owned()),
+            "2028" => Ok(Edition::E2028),
+            _ => Err("unknown edition; this release has the editions 2027 and 2028".to_owned()),
         }
     }
 }

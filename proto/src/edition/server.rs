@@ -67,3 +67,13 @@ pub(super) static E2027: &[Entry] = &[
         without: "It starts in UTC, and only `SET TIME ZONE` changes that.",
     },
 ];
+
+pub(super) static E2028: &[Entry] = &[
+    Entry {
+        scope: Scope::Statement,
+        option: "STATE",
+        value: "REBUILD",
+        with: "A replacement or a refresh keeps the totals or computes them again. If it can do neither, it is refused.",
+        without: "It may discard totals, and then warns.",
+    },
+];
