@@ -20,6 +20,8 @@ hserver:
   postgres-allow-plaintext: false
   # Start a session in the time zone that its client names. Default: true with the edition.
   postgres-client-time-zone: true
+  # The edition of the sessions that do not set hstream.edition.
+  postgres-edition: 2028
   # Address advertised to clients. Default: the bind address.
   advertised-address: hstream.example.com
   # Additional listeners. Each entry opens its port, and its clients are given the addresses with the same key.
@@ -38,7 +40,7 @@ hserver:
   # Maximum memory of one table, view or continuous query.
   max-state-size: 2GiB
   # The edition whose defaults the omitted keys get. It does not change the defaults of requests.
-  edition: 2027
+  edition: 2028
   # Pause the existing queries and views instead of starting them.
   pause-queries: false
   # Resume a query that was aborted for lack of memory once a node has room for it. Default without an edition: false.

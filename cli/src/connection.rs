@@ -46,7 +46,7 @@ pub(crate) struct Connection {
     /// Authentication token, sent as `authorization: Basic <token>`
     #[arg(long, global = true, help_heading = HEADING, env = TOKEN, hide_env_values = true)]
     token: Option<String>,
-    /// Use the defaults of an edition: 2027
+    /// Use the defaults of an edition: 2028, or the earlier 2027
     #[arg(long, global = true, help_heading = HEADING, env = "HSTREAM_EDITION", value_name = "YEAR")]
     edition: Option<Edition>,
     /// Seconds to keep retrying while no server responds

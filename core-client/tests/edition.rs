@@ -80,6 +80,22 @@ async fn without_a_node_of_the_edition_only_statements_that_need_it_fail() {
 }
 
 #[tokio::test]
+async fn a_later_edition_imitates_nothing_for_an_older_node() {
+    let mut node = TestNode::start().await;
+    node.stream("s", 1).await;
+    let older = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
+    let client = client_builder().url(older.url()).edition(2028).await.unwrap();
+    client.append("s", Record::hrecord_json("{}").unwrap()).await.unwrap();
+    let of_statement = client.execute("SHOW STREAMS", ()).await.unwrap_err();
+    let of_source = client.create_connector("c", ConnectorKind::Source, "generator", "{}").await.unwrap_err();
+    for error in [of_statement, of_source] {
+        assert_eq!(error.kind(), ErrorKind::Unimplemented, "{error}");
+        assert!(error.message().contains("upgrade the server to 1.0"), "{error}");
+        assert!(!error.may_have_been_applied());
+    }
+}
+
+#[tokio::test]
 async fn a_statement_goes_to_the_node_that_has_the_edition() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;

@@ -6,7 +6,7 @@ use hstreamdb_proto::metadata::EDITION;
 
 /// The values of an edition. Without an edition, there are none.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct EditionValues(Option<Edition>);
+pub(crate) struct EditionValues(pub Option<Edition>);
 
 impl EditionValues {
     /// # Errors
@@ -39,6 +39,17 @@ impl EditionValues {
             strict_over_tables: self.is(Scope::Statement, "STRICT", "TRUE"),
             wait: self.is(Scope::Statement, "WAIT", "TRUE"),
             keeps_position: self.is(Scope::Sink, "keep_position", "true"),
+            ..settings
+        }
+    }
+
+    /// Enters the values for statements and connectors in the settings of a PostgreSQL session. The session applies
+    /// those for its own settings.
+    pub(crate) fn apply_to_session(self, settings: Settings) -> Settings {
+        Settings {
+            keeps_records: self.is(Scope::Session, "DURATION", "UNLIMITED"),
+            from_earliest: self.is(Scope::Session, "START", "EARLIEST"),
+            keeps_position: self.is(Scope::Session, "keep_position", "true"),
             ..settings
         }
     }

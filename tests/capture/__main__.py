@@ -12,12 +12,14 @@ from typing import Callable
 import histories
 import idle_mirror
 import missing_records
+import outage
 import quick_start
 import waiting_reads
 
 
 def main() -> int:
     checks: list[Callable[[], None]] = [quick_start.check, waiting_reads.check, missing_records.check]
+    checks.append(outage.check)
     checks.append(partial(histories.check, "postgresql", "node", "copy"))
     if os.environ.get("HSTREAM_TEST_ALL"):
         checks.append(partial(histories.check, "postgresql", "cluster", "copy", seed=histories.SEED + 1))

@@ -231,12 +231,9 @@ impl Client {
         let create = |operation| {
             unary!(self.cluster, create_connector(request.clone()), operation, Some(name), owner(name))
         };
-        let connector = match kind {
-            ConnectorKind::Sink => {
-                self.in_edition(operation, Subject::Sink { target, config }, create).await?
-            }
-            _ => create(operation).await?,
-        };
+        let subject =
+            if kind == ConnectorKind::Sink { Subject::Sink { target, config } } else { Subject::Source };
+        let connector = self.in_edition(operation, subject, create).await?;
         Ok(connector.into())
     }
 

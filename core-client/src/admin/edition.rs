@@ -1,7 +1,7 @@
-//! Keeps the meaning of SQL and of new sinks under an edition, when nodes run a release without editions.
+//! Keeps the meaning of SQL and of new connectors under an edition, when nodes run a release without that edition.
 //!
-//! A node with the edition gets the call if there is one. Otherwise the call is refused if the edition would change its
-//! result.
+//! A node with the edition gets the call if there is one. Otherwise edition 2027 refuses the calls whose result it would
+//! change, and a later edition refuses all.
 
 use super::relations::Relations;
 use crate::{
@@ -36,6 +36,7 @@ pub(crate) enum Subject<'a> {
         target: &'a str,
         config: &'a str,
     },
+    Source,
 }
 
 impl<'a> Subject<'a> {
@@ -46,7 +47,7 @@ impl<'a> Subject<'a> {
     fn is_creation(self) -> bool {
         match self {
             Subject::Statement { sql, .. } => code(sql).next().is_some_and(|verb| verb.is("CREATE")),
-            Subject::NamedQuery { .. } | Subject::Sink { .. } => true,
+            Subject::NamedQuery { .. } | Subject::Sink { .. } | Subject::Source => true,
         }
     }
 }
@@ -88,7 +89,7 @@ impl Client {
                     if needs_edition
                         && is_first
                         && !error.may_have_been_applied()
-                        && !cluster.has_seen(|node| node.edition)
+                        && !cluster.has_seen(|node| node.has_edition(edition))
                         && cluster.has_seen(|_| true) =>
                 {
                     is_first = false
@@ -101,12 +102,16 @@ impl Client {
     /// Returns false if no node is known to have the edition, and any node gives the same result.
     fn needs_edition<'a>(&'a self, edition: Edition, subject: Subject<'a>) -> BoundCall<'a, Result<bool>> {
         self.cluster.on_client_runtime(async move {
-            if self.cluster.any_node_has(|node| node.edition).await? {
+            if self.cluster.any_node_has(move |node| node.has_edition(edition)).await? {
                 return Ok(true);
+            }
+            if edition > Edition::E2027 {
+                let found = self.cluster.node_with_edition(edition, None, &[]).await;
+                return found.map(|_| true).map_err(|_| without_node(edition));
             }
             let missing = self.missing_options(subject).await?;
             if (subject.is_creation() || !missing.is_empty())
-                && self.cluster.node_with_edition(None, &[]).await.is_ok()
+                && self.cluster.node_with_edition(edition, None, &[]).await.is_ok()
             {
                 return Ok(true);
             }
@@ -127,6 +132,7 @@ impl Client {
                 let settings = config.get("hstream").unwrap_or(&config);
                 return Ok(missing_of_sink(target, |name| config.get(name).or(settings.get(name)).is_some()));
             }
+            Subject::Source => return Ok(Vec::new()),
         };
         let mut words = code(sql).filter(|word| !word.is("OR") && !word.is("REPLACE"));
         let created = words.next().filter(|verb| verb.is("CREATE")).and_then(|_| words.next());
@@ -183,5 +189,14 @@ fn refusal(edition: Edition, missing: &[&str]) -> Error {
         "edition {edition} sets {} here, but no reachable node has that edition, so nothing was done; \
          upgrade the server to 0.9{cure}",
         options.join(" and ")
+    ))
+}
+
+fn without_node(edition: Edition) -> Error {
+    Error::new(ErrorKind::Unimplemented, "apply edition").with_message(format!(
+        "SQL and new connectors need a node with edition {edition}, but no reachable node has it, so nothing was \
+         done; upgrade the server to {}, or connect with edition {}",
+        edition.release(),
+        Edition::E2027
     ))
 }

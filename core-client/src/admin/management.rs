@@ -46,7 +46,7 @@ impl Client {
         let capabilities = Capabilities::from_metadata(response.metadata()).unwrap_or_default();
         match refusal(capabilities) {
             // All nodes with the edition have the same settings, so the call can fail over.
-            None if capabilities.edition => Ok(Target::WithEdition),
+            None if capabilities.edition.is_some() => Ok(Target::WithEdition),
             None => Ok(Target::Node(node)),
             Some(reason) => Err(Error::new(ErrorKind::Unimplemented, operation)
                 .with_resource(id)

@@ -239,6 +239,6 @@ impl Client {
         let refusal = "the server has no backoff_on_lost_worker, and cannot change shared or strict_order; \
                        nothing was changed: upgrade all nodes to 0.9";
         // They came with the same release as editions.
-        self.supporting_node(operation, id, |node| (!node.edition).then_some(refusal)).await
+        self.supporting_node(operation, id, |node| node.edition.is_none().then_some(refusal)).await
     }
 }

@@ -427,8 +427,8 @@ impl Cluster {
                 return Err(unresponsive_error(&node));
             }
         }
-        if operation.needs_edition {
-            node = Box::pin(self.node_with_edition(Some(node), tried)).await?;
+        if let Some(edition) = self.settings().edition.filter(|_| operation.needs_edition) {
+            node = Box::pin(self.node_with_edition(edition, Some(node), tried)).await?;
         }
         // Long-running calls bypass admission, so that they do not block others. Statements have their own queue.
         let mut permit = None;

@@ -2,11 +2,12 @@
 
 use super::{Cluster, NodeAddress, Target};
 use crate::error::Result;
+use hstreamdb_proto::edition::Edition;
 use hstreamdb_proto::metadata::{
     CAPABILITIES, CAPABILITY_ACK_CONFIRMATION, CAPABILITY_ANNOTATED_APPENDS, CAPABILITY_APPEND_BATCHES,
-    CAPABILITY_BATCH_CREDIT, CAPABILITY_EDITION_2027, CAPABILITY_EXECUTE, CAPABILITY_HOLDS,
-    CAPABILITY_PRODUCER_SEQUENCE, CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS, CAPABILITY_SELECT,
-    CAPABILITY_SESSION_LEASES, CAPABILITY_SUBSCRIPTION_POLICY, CAPABILITY_WORK_QUEUES,
+    CAPABILITY_BATCH_CREDIT, CAPABILITY_EXECUTE, CAPABILITY_HOLDS, CAPABILITY_PRODUCER_SEQUENCE,
+    CAPABILITY_PUSH_QUERY, CAPABILITY_READ_SHARDS, CAPABILITY_SELECT, CAPABILITY_SESSION_LEASES,
+    CAPABILITY_SUBSCRIPTION_POLICY, CAPABILITY_WORK_QUEUES,
 };
 use tonic::metadata::MetadataMap;
 
@@ -39,8 +40,8 @@ pub(crate) struct Capabilities {
     pub holds: bool,
     /// Accepts idempotency keys, their window, and delivery times.
     pub annotated_appends: bool,
-    /// Applies the edition that a request names.
-    pub edition: bool,
+    /// The newest edition that a request can name.
+    pub edition: Option<Edition>,
 }
 
 impl Capabilities {
@@ -62,8 +63,13 @@ impl Capabilities {
             session_leases: has(CAPABILITY_SESSION_LEASES),
             holds: has(CAPABILITY_HOLDS),
             annotated_appends: has(CAPABILITY_ANNOTATED_APPENDS),
-            edition: has(CAPABILITY_EDITION_2027),
+            edition: Edition::ALL.into_iter().rfind(|edition| has(edition.capability())),
         })
+    }
+
+    /// Whether the server applies this edition.
+    pub(crate) fn has_edition(&self, edition: Edition) -> bool {
+        self.edition.is_some_and(|newest| newest >= edition)
     }
 }
 
@@ -90,7 +96,10 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`call`](Self::call).
-    pub(crate) async fn any_node_has(&self, capability: fn(&Capabilities) -> bool) -> Result<bool> {
+    pub(crate) async fn any_node_has(
+        &self,
+        capability: impl Fn(&Capabilities) -> bool + Copy,
+    ) -> Result<bool> {
         if !self.has_seen(capability) {
             self.describe(Target::Any).await?;
         }
@@ -98,7 +107,7 @@ impl Cluster {
     }
 
     /// Like [`any_node_has`](Self::any_node_has), without asking a node.
-    pub(crate) fn has_seen(&self, capability: fn(&Capabilities) -> bool) -> bool {
+    pub(crate) fn has_seen(&self, capability: impl Fn(&Capabilities) -> bool) -> bool {
         self.0.capabilities.lock().values().any(capability)
     }
 

@@ -9,6 +9,7 @@ use crate::{
 use hstreamdb_proto::api::{
     LookupResourceRequest, LookupShardRequest, LookupSubscriptionRequest, ResourceType, ServerNode,
 };
+use hstreamdb_proto::edition::Edition;
 use hstreamdb_proto::metadata::STATEMENT_OWNER;
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -24,7 +25,7 @@ const LOOKUP_HEDGE_DELAY: Duration = Duration::from_millis(500);
 pub(crate) enum Target<'a> {
     /// Any node.
     Any,
-    /// Any node that has the edition.
+    /// Any node that has an edition.
     WithEdition,
     /// This node only.
     Node(NodeAddress),
@@ -142,7 +143,7 @@ impl Cluster {
         match target {
             Target::Node(node) => Ok(node.clone()),
             Target::Any => self.any_node(tried),
-            Target::WithEdition => Box::pin(self.node_with_edition(None, tried)).await,
+            Target::WithEdition => Box::pin(self.node_with_edition(Edition::E2027, None, tried)).await,
             Target::Shard(id) => {
                 let owner = self.owner(Resource::Shard(*id), progress).await;
                 match owner {

@@ -174,7 +174,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Client, "url", Text, "", "", "URL of the cluster: hstream://host:6570,host2, or hstreams:// for TLS. http:// and https:// are also accepted. One reachable node is enough, and the client remembers all addresses."),
     spec(Client, "urls", TextList, "", "", "More URLs, in addition to url."),
     spec(Client, "hosts", TextList, "", "", "Hosts without a scheme, such as host, host:6570 or [::1]:6570, in addition to url and urls."),
-    spec(Client, "edition", integer(0, 9999), "", "", "Year of a set of better defaults: 2027. Options that you set take precedence. Default: none."),
+    spec(Client, "edition", integer(0, 9999), "", "", "Year of a set of better defaults: 2028, or the earlier 2027. Options that you set take precedence. Default: none."),
     spec(Client, "lazy_connect", Bool, "", "false", "Return the client without contacting a server. Its first call connects, and waits for a server until the total timeout."),
     spec(Client, "native", Bool, "", "false", "Return times, decimals, bytes and large integers in records and SQL rows as the language's own values, unless a call says otherwise. Appends store such values with type labels, which programs without this option then see. In Rust, the type that you read into decides."),
     spec(Client, "reconnect_after_fork", Bool, "", "false", "Python: in a forked process, the client opens connections of its own. Inherited producers, consumers and readers stay closed."),

@@ -149,11 +149,13 @@ postgres:
   enabled: false
   # Accept clients without TLS, whose tokens are then sent unencrypted. Required if `tls` is not set.
   allowPlaintext: false
+  # The edition of the sessions that do not choose one, such as 2028. Nodes before 1.0 do not start with this.
+  edition: ""
 
 # The log format of the nodes: text, or json for one object per line.
 logFormat: text
 
-# The edition whose defaults the nodes' flags get, such as 2027. It does not change the defaults of requests.
+# The edition whose defaults the nodes' flags get, such as 2028. It does not change the defaults of requests.
 edition: ""
 
 # The SQL dialect of statements that do not choose one: 2 is standard SQL, and 1 is the SQL of release 0.6 Views.

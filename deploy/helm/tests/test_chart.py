@@ -230,6 +230,9 @@ def test_optional_server_settings_get_into_the_configuration() -> None:
     assert server({"logFormat": "json"})["log-format"] == "json"
     assert server({"edition": 2027})["edition"] == 2027
     assert "edition" not in server({})
+    postgres = {"enabled": True, "allowPlaintext": True}
+    assert server({"postgres": {**postgres, "edition": 2028}})["postgres-edition"] == 2028
+    assert "postgres-edition" not in server({"postgres": postgres, "edition": 2028})
     assert server({"sqlDialect": 1})["sql-dialect"] == 1
     assert server({"memoryLimit": "512Mi"})["memory-limit"] == "512Mi"
     assert server({"maxStateSize": "8Gi"})["max-state-size"] == "8Gi"

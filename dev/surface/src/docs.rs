@@ -21,7 +21,7 @@ Management calls create, inspect and delete streams, subscriptions and other res
 ```python
 import hstreamdb.sync
 
-with hstreamdb.sync.connect(\"hstream://127.0.0.1:6570\", edition=2027) as client:
+with hstreamdb.sync.connect(\"hstream://127.0.0.1:6570\", edition=2028) as client:
     client.create_stream(\"payments\", shard_count=4)
     print(len(client.list_shards(\"payments\")), \"shards\")
     client.delete_stream(\"payments\", timeout=10)

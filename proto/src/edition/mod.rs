@@ -13,9 +13,9 @@ use std::{fmt, str::FromStr};
 /// A set of defaults, named after its year. It has all entries of the earlier editions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Edition {
-    /// The edition of release 0.9.
+    /// The first edition.
     E2027 = 2027,
-    /// The edition of release 1.0.
+    /// It also has entries for the PostgreSQL port.
     E2028 = 2028,
 }
 
@@ -75,6 +75,14 @@ impl Edition {
         self as u16
     }
 
+    /// Returns the first release that has this edition.
+    pub const fn release(self) -> &'static str {
+        match self {
+            Edition::E2027 => "0.9",
+            Edition::E2028 => "1.0",
+        }
+    }
+
     /// Returns the capability with which a server announces that it applies this edition.
     pub const fn capability(self) -> &'static str {
         match self {
@@ -96,6 +104,11 @@ impl Edition {
     pub fn entries(self) -> impl Iterator<Item = &'static Entry> {
         let included = Edition::ALL.into_iter().filter(move |edition| *edition <= self);
         included.flat_map(Edition::added_entries)
+    }
+
+    /// Whether the edition has an entry in this scope.
+    pub fn has_scope(self, scope: Scope) -> bool {
+        self.values(scope).next().is_some()
     }
 
     /// Returns the names and values of the options in one scope.

@@ -68,12 +68,10 @@ pub(super) static E2027: &[Entry] = &[
     },
 ];
 
-pub(super) static E2028: &[Entry] = &[
-    Entry {
-        scope: Scope::Statement,
-        option: "STATE",
-        value: "REBUILD",
-        with: "A replacement or a refresh keeps the totals or computes them again. If it can do neither, it is refused.",
-        without: "It may discard totals, and then warns.",
-    },
-];
+pub(super) static E2028: &[Entry] = &[Entry {
+    scope: Scope::Statement,
+    option: "STATE",
+    value: "REBUILD",
+    with: "A replacement or a refresh keeps the totals or computes them again. If it can do neither, it is refused.",
+    without: "It may discard totals, and then warns.",
+}];

@@ -79,6 +79,7 @@ section! {
         postgres_address: IpAddr,
         postgres_allow_plaintext: bool,
         postgres_client_time_zone: bool,
+        postgres_edition: u16,
         advertised_address: String,
         advertised_listeners: BTreeMap<String, Vec<Listener>>,
         listeners_security_protocol_map: String,

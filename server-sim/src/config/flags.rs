@@ -107,6 +107,9 @@ pub struct Arguments {
     /// Start a PostgreSQL session in the time zone that its client names when it connects, instead of UTC
     #[arg(long, env = "HSTREAM_POSTGRES_CLIENT_TIME_ZONE", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) postgres_client_time_zone: Option<bool>,
+    /// Edition of the PostgreSQL sessions that do not set hstream.edition, such as 2028; --edition does not set it
+    #[arg(long, value_name = "YEAR", env = "HSTREAM_POSTGRES_EDITION")]
+    pub(super) postgres_edition: Option<u16>,
     /// Host name or address advertised to clients [default: the bind address]
     #[arg(long, env = "HSTREAM_ADVERTISED_ADDRESS")]
     pub(super) advertised_address: Option<String>,
@@ -151,7 +154,7 @@ pub struct Arguments {
     /// Maximum memory of one table, view or continuous query, from 16MiB to 32GiB [default: 2GiB]
     #[arg(long, value_name = "SIZE", env = "HSTREAM_MAX_STATE_SIZE")]
     pub(super) max_state_size: Option<StateSize>,
-    /// Edition whose defaults the other flags get, such as 2027; it does not change the defaults of requests
+    /// Edition whose defaults the other flags get, such as 2028; it does not change the defaults of requests
     #[arg(long, value_name = "YEAR", env = "HSTREAM_EDITION")]
     pub(super) edition: Option<u16>,
     /// Pause the existing queries and views instead of starting them; RESUME QUERY continues each

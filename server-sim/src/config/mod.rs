@@ -25,9 +25,10 @@ use crate::postgres::PostgresListen;
 use crate::tls::{InternalTls, TlsFiles};
 use file::{File, Server};
 use flags::Subcommand;
+use hstream_pgwire::SessionStart;
 use hstream_query::engine::{Dialect, Engine};
 use hstream_query::internal::{StateLimit, WithDefaultDialect};
-use hstreamdb_proto::edition::Scope;
+use hstreamdb_proto::edition::{Edition, Scope};
 use http::HostName;
 use std::mem::take;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -146,6 +147,15 @@ impl Arguments {
             .postgres_client_time_zone
             .or(server.postgres_client_time_zone)
             .unwrap_or(defaults.is(Scope::Server, "postgres-client-time-zone", "true"));
+        let session_year = self.postgres_edition.or(server.postgres_edition).map(|year| year.to_string());
+        let EditionValues(session_edition) =
+            EditionValues::of("--postgres-edition", session_year.as_deref())?;
+        if let Some(edition) = session_edition.filter(|edition| !edition.has_scope(Scope::Session)) {
+            return Err(format!(
+                "--postgres-edition: edition {edition} has no entries for sessions; use {}",
+                Edition::NEWEST
+            ));
+        }
         let port = self.postgres_port.or(server.postgres_port).and_then(|port| port.0);
         let client_authorities = self.tls_ca_path.clone().or(server.tls_ca_path.clone());
         let internal_tls = self.internal_tls.over(server, client_authorities)?;
@@ -159,7 +169,7 @@ impl Arguments {
             postgres: port.map(|port| PostgresListen {
                 address: SocketAddr::new(host, port),
                 allows_plaintext,
-                applies_client_zone,
+                start: SessionStart { applies_client_zone, edition: session_edition },
             }),
             log_format,
             memory_limit: self.memory_limit.or(file.hserver.memory_limit).map(|size| size.0),

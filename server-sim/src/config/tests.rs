@@ -794,4 +794,7 @@ fn the_edition_ranks_below_flags_and_the_file() {
     assert_eq!(resumes(&["--edition=2027"], "hserver: {auto-resume-queries: false}"), Ok(false));
     assert_eq!(resumes(&["--auto-resume-queries=false"], "hserver: {edition: 2027}"), Ok(false));
     assert!(resumes(&["--edition=2026"], "").unwrap_err().starts_with("--edition: unknown edition"));
+    assert!(
+        resumes(&["--postgres-edition=2027"], "").unwrap_err().ends_with("no entries for sessions; use 2028")
+    );
 }

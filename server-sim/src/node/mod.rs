@@ -281,7 +281,7 @@ impl Node {
             postgres: PostgresSessions::new(
                 &config.limits,
                 client_server.postgres.as_ref().map(|port| port.service.clone()),
-                client_server.postgres.as_ref().is_some_and(|port| port.listen.applies_client_zone),
+                client_server.postgres.as_ref().map(|port| port.listen.start).unwrap_or_default(),
             ),
             stop: client_server.stop.clone(),
             config,

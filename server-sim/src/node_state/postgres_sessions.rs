@@ -2,7 +2,7 @@
 
 use super::recent_case::RecentCase;
 use crate::limits::{Budget, Limits};
-use hstream_pgwire::Service;
+use hstream_pgwire::{Service, SessionStart};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,8 +25,7 @@ pub(crate) struct PostgresSessions {
     pub writes: AtomicU64,
     /// By SQLSTATE.
     pub errors: Mutex<BTreeMap<&'static str, u64>>,
-    /// Whether a session starts in the time zone of its startup message.
-    pub applies_client_zone: bool,
+    pub start: SessionStart,
     /// Local times that were read as UTC.
     pub ignored_zones: RecentCase,
     /// Rollbacks that could not undo their writes.
@@ -42,7 +41,7 @@ impl PostgresSessions {
     pub(crate) fn new(
         limits: &Limits,
         service: Option<Arc<Service>>,
-        applies_client_zone: bool,
+        start: SessionStart,
     ) -> PostgresSessions {
         PostgresSessions {
             service,
@@ -52,7 +51,7 @@ impl PostgresSessions {
             reads: AtomicU64::new(0),
             writes: AtomicU64::new(0),
             errors: Mutex::default(),
-            applies_client_zone,
+            start,
             ignored_zones: RecentCase::default(),
             kept_writes: RecentCase::default(),
         }

@@ -28,8 +28,7 @@ pub(crate) struct PostgresListen {
     pub address: SocketAddr,
     /// Whether clients on other machines may connect without TLS.
     pub allows_plaintext: bool,
-    /// Whether a session starts in the time zone of its startup message.
-    pub applies_client_zone: bool,
+    pub start: hstream_pgwire::SessionStart,
 }
 
 impl PostgresListen {

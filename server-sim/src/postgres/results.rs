@@ -35,6 +35,8 @@ pub(super) struct Read {
     /// It collects the calls of `set_config`.
     pub session: Option<Arc<Session>>,
     pub is_strict: bool,
+    /// For how long a strict read accepts a captured table whose source retries.
+    pub max_outage: Duration,
     pub budget: Arc<Budget>,
     /// Ends the session.
     pub stalled: CancellationToken,
@@ -72,7 +74,7 @@ impl Read {
     }
 
     fn check(&self, warnings: &[Warning]) -> Result<()> {
-        if self.is_strict { check_complete(warnings) } else { Ok(()) }
+        if self.is_strict { check_complete(warnings, self.max_outage) } else { Ok(()) }
     }
 
     async fn charged(&self, mut page: Page) -> ChargedPage {

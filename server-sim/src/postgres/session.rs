@@ -134,8 +134,8 @@ impl Backend for Session {
         }
     }
 
-    fn applies_client_zone(&self) -> bool {
-        self.0.node.postgres.applies_client_zone
+    fn session_start(&self) -> hstream_pgwire::SessionStart {
+        self.0.node.postgres.start
     }
 
     fn note_ignored_zone(&self, zone: &str) -> Option<String> {

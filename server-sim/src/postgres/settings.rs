@@ -1,5 +1,6 @@
 //! Passes the settings of a session to its statements.
 
+use crate::edition::EditionValues;
 use crate::query;
 use hstream_pgwire::{Error, Settings, code};
 use hstream_query::internal::{SessionSettings, SettingRow};
@@ -7,7 +8,14 @@ use hstreamdb_proto::parse::sql;
 
 /// The settings with which a statement is bound.
 pub(super) fn for_statement(settings: &Settings) -> query::Settings {
-    query::Settings { skips_errors: settings.skips_errors(), ..query::Settings::POSTGRESQL }
+    let chosen = query::Settings {
+        skips_errors: settings.skips_errors(),
+        online: settings.replaces_online(),
+        refuses_utc_dates: !settings.allows_utc_dates(),
+        ..query::Settings::POSTGRESQL
+    };
+    EditionValues(settings.edition())
+        .apply_to_session(chosen)
         .in_zone(settings.style().zone)
         .with_date_order(settings.style().order)
 }

@@ -134,7 +134,8 @@ impl SessionStatement {
         let outcome = prepared.run(&Call::default(), Options::default()).await;
         let budget = node.responses.clone();
         let stalled = self.caller.stalled.clone();
-        let read = Read { sql: self.sql.clone(), session, is_strict, budget, stalled, _permit };
+        let max_outage = settings.max_source_outage();
+        let read = Read { sql: self.sql.clone(), session, is_strict, max_outage, budget, stalled, _permit };
         match outcome.map_err(|error| pg_error(&error, &self.sql))? {
             // Previous rows have the described types. For `*`, they can lack a column, which is then NULL.
             statement::Outcome::Rows(rows)
@@ -158,8 +159,7 @@ impl SessionStatement {
         let (node, _permit) = self.caller.begin(Kind::Write)?;
         let failover = Failover::begin();
         loop {
-            let prepared =
-                self.bind(&node, parameters, settings).await?.with_online(settings.replaces_online());
+            let prepared = self.bind(&node, parameters, settings).await?;
             let outcome = prepared.run(&Call::default(), Options::default()).await;
             match outcome.and_then(statement::Outcome::into_reply) {
                 Ok(reply) => return Ok(Outcome { page: reply::page(reply), ..Outcome::default() }),

@@ -81,7 +81,7 @@ impl Inputs {
                 return Ok(Some(previous.subject.clone()));
             }
             if self.must_be_complete && selection.parsed.context.is_strict {
-                check_complete(&page.warnings)
+                check_complete(&page.warnings, Duration::ZERO)
                     .map_err(|error| not_applied(Class::TableNotRunning, &error.detail()))?;
             }
             if let Some(failure) = page

@@ -4,7 +4,7 @@ use super::audit;
 use super::definitions::converts_in_utc;
 use super::prepared::Prepared;
 use crate::auth::Right;
-use crate::error::{Class, Result};
+use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::{Action, Definition, Parsed, Settings, SqlText, in_place, without_stalling};
@@ -12,6 +12,7 @@ use bytes::Bytes;
 use hstream_query::engine::Output;
 use hstream_query::internal::{Description, ResultColumn, SessionUse, TypedParameters, Zone, ZoneUse};
 use hstreamdb_proto::parse::sql::RowChange;
+use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -45,6 +46,8 @@ struct Basis {
     has_plan: bool,
     /// Whether the zone of the session can change its result.
     uses_zone: bool,
+    /// Whether that is because it takes the date or the time of day of an instant.
+    takes_dates: bool,
 }
 
 impl Basis {
@@ -114,7 +117,8 @@ impl Described {
         };
         let sql = parsed.text.clone();
         let uses_zone = !zone_uses.is_empty() && !settings.session.zone.is_utc();
-        let basis = Mutex::new(Arc::new(Basis { settings, parsed, views, has_plan, uses_zone }));
+        let takes_dates = uses_zone && zone_uses.has(ZoneUse::Calendar);
+        let basis = Mutex::new(Arc::new(Basis { settings, parsed, views, has_plan, uses_zone, takes_dates }));
         let parameters = types.iter().map(|known| known.unwrap_or(PgType::TEXT)).collect();
         Ok(Described {
             parameters,
@@ -178,6 +182,11 @@ impl Described {
         };
         let mut prepared = Box::pin(Prepared::new(node, text)).await?;
         let zone = settings.session.zone;
+        let creates_query =
+            matches!(prepared.action, Action::CreateQuery(_)) && !prepared.parsed.outline.names_table;
+        if settings.refuses_utc_dates && basis.takes_dates && creates_query {
+            return Err(utc_refusal(zone));
+        }
         let uses_zone = basis.uses_zone || (!zone.is_utc() && converts_in_utc(node, &prepared.action));
         prepared.warning = (uses_zone && !self.has_session).then(|| utc_warning(zone));
         let is_same =
@@ -218,6 +227,17 @@ fn utc_warning(zone: Zone) -> String {
         "this definition computes dates and times in UTC, and not in the session's time zone: for local times, \
          convert with AT TIME ZONE '{zone}', and write literals with an offset"
     )
+}
+
+fn utc_refusal(zone: Zone) -> ServerError {
+    let message = format!(
+        "this definition would take dates and times of day in UTC, while the same SELECT in this session takes them \
+         in {zone}; nothing was changed"
+    );
+    let hint = format!(
+        "Name the zone, as in (created_at AT TIME ZONE '{zone}')::date. To accept UTC, SET hstream.utc_dates = on."
+    );
+    ServerError::new(Class::InvalidQuerySql, message).with_state(SqlState::Unsupported).with_hint(&hint)
 }
 
 /// Frees the bound rows of a change. With all columns of their target, they can be hundreds of times larger than their

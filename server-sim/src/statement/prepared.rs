@@ -114,12 +114,6 @@ impl Prepared {
         self
     }
 
-    /// Sets the default of the option `ONLINE`.
-    pub(crate) fn with_online(mut self, online: bool) -> Prepared {
-        self.parsed.settings.online = online;
-        self
-    }
-
     /// Returns the kind of the outcome, so that a protocol can refuse the statement or choose its limits.
     pub(crate) fn kind(&self) -> OutcomeKind {
         match self.action {

@@ -6,6 +6,7 @@ mod annotations;
 mod attempts;
 mod cancellations_and_indexes;
 mod corrections;
+mod editions;
 mod internal_tls;
 mod management;
 #[cfg(target_os = "linux")]

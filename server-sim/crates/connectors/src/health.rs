@@ -29,6 +29,15 @@ impl Connectors {
             .or_else(|| self.is_behind(name).then(|| behind_reason(name)))
     }
 
+    /// Returns the time at which a source that retries by itself has first failed, until it has caught up.
+    #[doc(hidden)]
+    pub fn failing_since_ms(&self, name: &str) -> Option<u64> {
+        let source =
+            self.manager.definition(name).filter(|source| source.intent.wanted == DesiredState::Running)?;
+        let status = self.current_status(&source);
+        self.reported_health(name, status.activity).failing_since_ms
+    }
+
     /// Every read of a captured table calls this, so it does not copy the health.
     fn is_behind(&self, name: &str) -> bool {
         match self.manager.known(name).and_then(|known| known.runner()).filter(|runner| runner.is_current()) {

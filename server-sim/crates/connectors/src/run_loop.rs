@@ -129,7 +129,7 @@ impl RunLoop {
             }
             last_failed = outcome.is_err();
             if last_failed {
-                self.mark_behind(&definition);
+                self.mark_behind(&definition, next.is_some());
             }
             self.report_end(&outcome, next, failures);
             let Some(next) = next else { return self.stop_signal.retry_write(|| self.write()).await };
@@ -142,13 +142,18 @@ impl RunLoop {
         if let Some(paused) =
             self.connector.definition().filter(|one| one.intent.wanted == DesiredState::Paused)
         {
-            self.mark_behind(&paused);
+            self.mark_behind(&paused, false);
         }
         self.write().await;
     }
 
-    fn mark_behind(&self, definition: &Definition) {
-        self.progress.set_behind(can_catch_up(definition, &self.progress.health()));
+    fn mark_behind(&self, definition: &Definition, is_retried: bool) {
+        let is_behind = can_catch_up(definition, &self.progress.health());
+        if is_behind && is_retried {
+            self.progress.set_behind_while_retrying();
+        } else {
+            self.progress.set_behind(is_behind);
+        }
     }
 
     /// Waits for a slot and runs the program once. The flag is true if the run made progress.

@@ -27,6 +27,8 @@ pub mod types;
 mod wire;
 
 #[doc(hidden)]
+#[doc(hidden)]
+pub use backend::SessionStart;
 pub use backend::{
     Acceptor, Backend, CancelKey, Column, CopyIn, Description, Handle, Kind, Login, Memory, Outcome, Page,
     Pages, Parameters, Socket, Statement,

@@ -23,6 +23,9 @@ pub struct Health {
     /// Whether a source has yet to deliver the changes that it missed during a failure or a pause.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_behind: bool,
+    /// The time of the failure with which it fell behind, in Unix milliseconds. A pause or a final failure removes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub failing_since_ms: Option<u64>,
 }
 
 /// The state of one captured or exported table.

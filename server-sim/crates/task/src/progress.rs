@@ -213,7 +213,23 @@ impl Progress {
 
     /// Sets [`Health::is_behind`], which later runs inherit.
     pub fn set_behind(&self, is_behind: bool) {
-        self.change_health(|health| std::mem::replace(&mut health.is_behind, is_behind) != is_behind);
+        self.change_health(|health| {
+            let was_failing = health.failing_since_ms.take().is_some();
+            let was_behind = std::mem::replace(&mut health.is_behind, is_behind);
+            was_failing || was_behind != is_behind
+        });
+    }
+
+    /// Like [`Progress::set_behind`], for a failure that is retried. The first one sets [`Health::failing_since_ms`].
+    #[doc(hidden)]
+    pub fn set_behind_while_retrying(&self) {
+        self.change_health(|health| {
+            let is_first = !std::mem::replace(&mut health.is_behind, true);
+            if is_first {
+                health.failing_since_ms = Some(now_ms());
+            }
+            is_first
+        });
     }
 
     /// `change` returns whether it has changed anything.

@@ -63,7 +63,7 @@ struct NewQueue {
     #[serde(default, deserialize_with = "given")]
     #[schema(minimum = 1, maximum = 604800, value_type = u32, required = false)]
     idempotency_window_secs: Option<u32>,
-    /// Whether a job that was running at two lost workers waits for the back-off. Default: only with the edition 2027.
+    /// Whether a job that was running at two lost workers waits for the back-off. Default: only with an edition.
     backoff_on_lost_worker: Option<bool>,
 }
 

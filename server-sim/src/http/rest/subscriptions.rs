@@ -75,7 +75,7 @@ struct NewSubscription {
     #[serde(default, deserialize_with = "whole")]
     #[schema(minimum = 0, maximum = 2147483647, default = 10000)]
     max_unacked_records: i32,
-    /// Default: `EARLIEST` with the edition 2027, and otherwise `LATEST`.
+    /// Default: `EARLIEST` with an edition, and otherwise `LATEST`.
     offset: Option<Begin>,
     /// Whether the unacknowledged records of a disconnected consumer are redelivered immediately instead of
     /// after the ack timeout.

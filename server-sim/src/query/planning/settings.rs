@@ -34,6 +34,8 @@ pub(crate) struct Settings {
     /// `CREATE`, `ALTER` and `DROP` have PostgreSQL's effect, or are refused. Otherwise they only warn, but drivers
     /// hide that.
     pub checks_definitions: bool,
+    /// A query is refused if it would take dates in UTC, and its session is in another zone.
+    pub refuses_utc_dates: bool,
     /// The rules that the engine applies.
     pub session: SessionRules,
 }
@@ -63,6 +65,7 @@ impl Settings {
             creates_query: false,
             is_push: false,
             checks_definitions: false,
+            refuses_utc_dates: false,
             session: SessionRules::NONE,
         }
     }

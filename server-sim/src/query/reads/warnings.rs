@@ -9,6 +9,7 @@ use crate::query::definitions::inputs::Input;
 pub(crate) use crate::query::definitions::report::BACKLOG;
 use crate::query::definitions::report::{self, Dropped, GONE, Report};
 use crate::query::running::manager::Queries;
+use crate::store::now_ms;
 use crate::stream::holds::RemovedUnread;
 use hstream_query::QueryStats;
 use hstream_query::engine::RowSet;
@@ -17,6 +18,7 @@ use hstream_query::internal::quoted_name;
 use hstream_query::internal::{Effect, Warning};
 use hstreamdb_proto::api::TaskStatusPb;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Maximum characters of an error that a warning quotes. The error can contain a value of any size.
 const MAX_QUOTED_CHARS: usize = 300;
@@ -44,12 +46,15 @@ pub(crate) fn failed_expressions(result: &dyn RowSet) -> impl Iterator<Item = Wa
 
 /// Fails if a finite read has missed records, or if one of its views or tables may lack rows.
 ///
-/// A strict read of a PostgreSQL session needs this, because drivers hide warnings.
-pub(crate) fn check_complete(warnings: &[Warning]) -> Result<()> {
-    match warnings
-        .iter()
-        .find(|warning| matches!(warning.effect(), Effect::Stale | Effect::Stopped | Effect::Incomplete))
-    {
+/// A strict read of a PostgreSQL session needs this, because drivers hide warnings. It accepts rows that are only late,
+/// because their source has been retrying for less than `max_outage`.
+pub(crate) fn check_complete(warnings: &[Warning], max_outage: Duration) -> Result<()> {
+    let outage = |since_ms: u64| Duration::from_millis(now_ms().saturating_sub(since_ms));
+    let is_accepted =
+        |warning: &Warning| warning.failing_since_ms.is_some_and(|since| outage(since) < max_outage);
+    let may_lack_rows =
+        |warning: &Warning| matches!(warning.effect(), Effect::Stale | Effect::Stopped | Effect::Incomplete);
+    match warnings.iter().find(|warning| may_lack_rows(warning) && !is_accepted(warning)) {
         Some(warning) => {
             Err(ServerError::plain(Code::FailedPrecondition, format!("{}. {LAST_ROWS}", warning.message)))
         }

@@ -187,10 +187,7 @@ impl Queries {
     /// Returns the warnings for the notices of a query, its stopped sources, and the values that its tables lack.
     pub(in crate::query) fn capture_warnings(&self, query: &Definition, notices: &[Notice]) -> Vec<Warning> {
         let wrong = notices.iter().map(|notice| notice.to_warning(&query.result.name));
-        let stopped = self
-            .stopped_sources(query)
-            .into_iter()
-            .map(|(_, message)| Warning::new(STOPPED_SOURCE, message).with_effect(Effect::Stale));
+        let stopped = self.stopped_sources(query).into_iter().map(|(_, warning)| warning);
         let tables = self.context.captured_tables([query]).into_values().flatten();
         let lacking = tables.filter_map(|table| self.context.lacking_values(query, &table));
         wrong
@@ -199,11 +196,15 @@ impl Queries {
             .collect()
     }
 
-    /// Returns the commit log of each source that delivers no changes to a query, with a message.
-    fn stopped_sources(&self, query: &Definition) -> Vec<(ShardId, String)> {
+    /// Returns the commit log of each source that delivers no changes to a query, with a warning.
+    fn stopped_sources(&self, query: &Definition) -> Vec<(ShardId, Warning)> {
         let stopped = self.context.captured_tables([query]).into_iter().filter_map(|(log, tables)| {
-            let why = self.context.connectors.stopped_source(&tables.first()?.1.connector)?;
-            Some((log, format!("{} may be out of date: {why}", table_names(&tables))))
+            let source = &tables.first()?.1.connector;
+            let why = self.context.connectors.stopped_source(source)?;
+            let message = format!("{} may be out of date: {why}", table_names(&tables));
+            let mut warning = Warning::new(STOPPED_SOURCE, message).with_effect(Effect::Stale);
+            warning.failing_since_ms = self.context.connectors.failing_since_ms(source);
+            Some((log, warning))
         });
         stopped.collect()
     }

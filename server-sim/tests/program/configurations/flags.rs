@@ -28,7 +28,7 @@ const ON_A_DATA_DIRECTORY: &[&str] = &[
     "--io-allowed-hosts db.test:5432,s3.test --io-export-path exports",
     "--log-format json --log-level debug --file-log-path logs/server.log --file-log-size 1000 --file-log-num 2",
     "--log-with-color --log-flush-immediately --reload-on-sighup --postgres-port 7005 --postgres-address 127.0.0.4 \
-     --postgres-allow-plaintext --postgres-client-time-zone",
+     --postgres-allow-plaintext --postgres-client-time-zone --postgres-edition 2028",
     "--memory-limit 256MiB --pause-queries --auto-resume-queries --pause-connectors --count-delayed-records \
      --max-state-size 64MiB",
     "--for-tests --log-level warning --edition 2027",

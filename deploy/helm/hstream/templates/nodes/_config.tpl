@@ -19,6 +19,9 @@
 {{- if .Values.postgres.allowPlaintext -}}
 {{- $_ := set $server "postgres-allow-plaintext" true -}}
 {{- end -}}
+{{- with .Values.postgres.edition -}}
+{{- $_ := set $server "postgres-edition" (int .) -}}
+{{- end -}}
 {{- end -}}
 {{- if eq (toString .Values.logFormat) "json" -}}
 {{- $_ := set $server "log-format" "json" -}}

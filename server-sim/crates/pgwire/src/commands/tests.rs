@@ -5,7 +5,7 @@ use crate::error::{Error, Result, code};
 use proptest::prelude::*;
 
 fn session() -> SessionState {
-    SessionState::new(&[("user", "ann")], false).unwrap()
+    SessionState::new(&[("user", "ann")], crate::SessionStart::default()).unwrap()
 }
 
 /// Runs a message. The engine's statements are `write`, `fail`, and `partial`, which fails after a write.
@@ -75,7 +75,7 @@ fn requests_that_cannot_be_honoured_are_refused() {
 
 #[test]
 fn a_client_in_another_zone_connects_and_is_told_of_utc() {
-    let mut state = SessionState::new(&[("TimeZone", "Asia/Tokyo")], false).unwrap();
+    let mut state = SessionState::new(&[("TimeZone", "Asia/Tokyo")], crate::SessionStart::default()).unwrap();
     assert!(state.take_notices()[0].message.ends_with("uses UTC"));
     assert!(state.take_reports().contains(&("TimeZone", "UTC".to_owned())));
     for (sql, ignored) in [("SET TIME ZONE 'UTC'", None), ("RESET TIME ZONE", Some("Asia/Tokyo"))] {
@@ -112,6 +112,6 @@ proptest! {
         for error in [split(&text).err(), parse(&text).err()].into_iter().flatten() {
             prop_assert!(text.is_char_boundary(error.offset.unwrap_or(0)));
         }
-        let _ = (run(&mut session(), &text), SessionState::new(&[("options", &text)], false));
+        let _ = (run(&mut session(), &text), SessionState::new(&[("options", &text)], crate::SessionStart::default()));
     }
 }

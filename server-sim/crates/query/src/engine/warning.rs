@@ -45,6 +45,10 @@ pub struct Warning {
     /// For [`Effect::OwnFailure`], the SQLSTATE of the last failure. It is empty if that is unknown.
     #[prost(string, tag = "102")]
     pub sqlstate: String,
+    /// If the rows are late because a capture source retries, the time of its first failure in Unix milliseconds.
+    #[prost(uint64, optional, tag = "103")]
+    #[serde(skip)]
+    pub failing_since_ms: Option<u64>,
 }
 
 impl Warning {

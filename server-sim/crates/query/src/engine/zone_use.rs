@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 /// A reason why a statement needs a time zone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ZoneUse {
-    /// It computes with the date or the time of day of an instant.
+    /// It takes the date or the time of day of an instant.
     Calendar = 1,
     /// It turns a date, or a time without an offset, into an instant.
     LocalTime = 2,
+    /// It adds days or months to an instant, or converts between a time and a text that may have an offset.
+    Offset = 4,
 }
 
 /// The uses that the engine has found. A clone shares them. They do not change the meaning of the statement.

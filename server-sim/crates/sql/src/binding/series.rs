@@ -85,7 +85,7 @@ impl Binder<'_> {
             self.make_instant(at, first)?;
             self.make_instant(at, last)?;
             if types.only().is_some() && fixed_length(step).is_none() {
-                self.note_zone(ZoneUse::Calendar);
+                self.note_zone(ZoneUse::Offset);
             }
             arguments.extend(self.zone_argument());
         }

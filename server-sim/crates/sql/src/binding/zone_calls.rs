@@ -128,7 +128,10 @@ impl Binder<'_> {
                 (day, true)
             }
             ("DATE_ADD" | "DATE_SUB", [time, length]) | ("TIMESTAMPADD", [length, _, time]) => {
-                (time, fixed_length(length).is_none())
+                if fixed_length(length).is_none() {
+                    self.note_zone(ZoneUse::Offset);
+                }
+                (time, false)
             }
             ("TO_TIMESTAMP", [_, last]) | ("MAKE_TIMESTAMPTZ", [_, _, _, _, _, last]) => {
                 if !constant_text(last).is_some_and(has_offset) {
@@ -217,7 +220,7 @@ impl Binder<'_> {
                 match fixed_length(&both[length]) {
                     Some(_) if keeps_type => return Ok(None),
                     Some(_) => {}
-                    None => self.note_zone(ZoneUse::Calendar),
+                    None => self.note_zone(ZoneUse::Offset),
                 }
             }
             _ => {

@@ -116,7 +116,7 @@ impl Binder<'_> {
     /// Turns an instant into its text.
     pub(super) fn show_in_zone(&self, at: usize, value: &mut Bound) -> Done {
         match TimeKind::of(value) {
-            Instant => self.note_zone(ZoneUse::Calendar),
+            Instant => self.note_zone(ZoneUse::Offset),
             Unknown if self.is_undeclared(value) => {}
             _ => return Ok(()),
         }
@@ -128,7 +128,7 @@ impl Binder<'_> {
         if TimeKind::of(value) != Instant {
             return Ok(());
         }
-        self.note_zone(ZoneUse::Calendar);
+        self.note_zone(ZoneUse::Offset);
         self.convert(at, &SHOWN_IN_JSON, value, Scalar::Text)
     }
 
@@ -172,7 +172,7 @@ impl Binder<'_> {
             (Text | Unknown, Scalar::Timestamp | Scalar::Date | Scalar::Time) => {
                 // Only in UTC does an offset in the text count.
                 if kind == Text && constant_text(&value).is_none() {
-                    self.note_zone(ZoneUse::Calendar);
+                    self.note_zone(ZoneUse::Offset);
                 }
                 self.read_times(at, self.zoned_for(at, value, Some(to))?, to)
             }

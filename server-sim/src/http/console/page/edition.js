@@ -1,33 +1,36 @@
-// The edition of this browser's requests. A link such as `/?edition=2027` chooses it, and the browser remembers it.
+// The edition of this browser's requests. A link such as `/?edition=2028` chooses it, and the browser remembers it.
 
-const YEAR = '2027'
+const NEWEST = '2028'
+const YEARS = ['2027', NEWEST]
 const KEY = 'edition'
 
-let isChosen = false
+/** @type {string | undefined} */
+let chosen
 
 /** @returns {{ [name: string]: string }} */
 export function editionHeader() {
-  return isChosen ? { 'x-hstream-edition': YEAR } : {}
+  return chosen ? { 'x-hstream-edition': chosen } : {}
 }
 
 /**
- * Restores the choice, and lets a button show and change it.
+ * Restores the choice. The button shows it, and switches between no edition and the newest.
  * @param {HTMLElement} toggle
  */
 export function offerEdition(toggle) {
-  const choose = (/** @type {boolean} */ isOn) => {
-    isChosen = isOn
-    toggle.textContent = `Edition: ${isOn ? YEAR : 'none'}`
-    withStorage((storage) => (isOn ? storage.setItem(KEY, YEAR) : storage.removeItem(KEY)))
+  const choose = (/** @type {string | undefined} */ year) => {
+    chosen = year
+    toggle.textContent = `Edition: ${year ?? 'none'}`
+    withStorage((storage) => (year ? storage.setItem(KEY, year) : storage.removeItem(KEY)))
   }
   const url = new URL(location.href)
-  choose((url.searchParams.get(KEY) ?? withStorage((storage) => storage.getItem(KEY))) === YEAR)
+  const wanted = url.searchParams.get(KEY) ?? withStorage((storage) => storage.getItem(KEY))
+  choose(YEARS.find((year) => year === wanted))
   if (url.searchParams.has(KEY)) {
     // A reload must not undo a later choice.
     url.searchParams.delete(KEY)
     history.replaceState(null, '', url)
   }
-  toggle.addEventListener('click', () => choose(!isChosen))
+  toggle.addEventListener('click', () => choose(chosen ? undefined : NEWEST))
 }
 
 /**

@@ -13,9 +13,12 @@ pub(crate) const ENCODING: &str = "client_encoding";
 pub(crate) const EXIT_ON_ERROR: &str = "exit_on_error";
 pub(crate) const FLOAT_DIGITS: &str = "extra_float_digits";
 pub(crate) const INTERVAL_STYLE: &str = "IntervalStyle";
+pub(crate) const EDITION: &str = "hstream.edition";
+pub(crate) const MAX_SOURCE_OUTAGE: &str = "hstream.max_source_outage";
 pub(crate) const ONLINE: &str = "hstream.online";
 pub(crate) const SKIP_ERRORS: &str = "hstream.skip_errors";
 pub(crate) const TRANSACTION_WRITES: &str = "hstream.transaction_writes";
+pub(crate) const UTC_DATES: &str = "hstream.utc_dates";
 pub(crate) const TIME_ZONE: &str = "TimeZone";
 pub(crate) const SEARCH_PATH: &str = "search_path";
 pub(crate) const USER: &str = "session_authorization";
@@ -76,9 +79,12 @@ pub(in crate::commands) static DEFINITIONS: &[Definition] = &[
     plain("default_with_oids", "off", Fixed(&Boolean), "Rows have no OIDs."),
     plain(EXIT_ON_ERROR, "off", Boolean, "Whether an error ends the session."),
     plain(FLOAT_DIGITS, "1", Integer(NO_UNIT, -15, 3), "Above 0, floats have their shortest exact form. Otherwise they are rounded."),
+    plain(EDITION, "none", Choice(&["none", "2027", "2028"]), "The edition whose defaults the statements and the other settings get."),
+    plain(MAX_SOURCE_OUTAGE, "0", TIMEOUT, "For how long reads accept a captured table whose source retries after a failure."),
     plain(ONLINE, "off", Boolean, "Whether a replacement checks its readers first, and serves the previous rows during a rebuild."),
     plain(SKIP_ERRORS, "off", Boolean, "Whether reads only warn of failed rows and stopped views, and new views skip failed rows."),
     plain(TRANSACTION_WRITES, "on", Boolean, "Whether a transaction block accepts writes, although ROLLBACK cannot undo them."),
+    plain(UTC_DATES, "on", Boolean, "Whether a view or query may take dates in UTC, although the session is in another time zone."),
     plain("idle_in_transaction_session_timeout", "0", TIMEOUT, "Ends a session that is idle for this long in a transaction."),
     plain("idle_session_timeout", "0", TIMEOUT, "Ends a session that is idle for this long outside a transaction."),
     reported("in_hot_standby", "off", ReadOnly(&Boolean), "Every node accepts writes."),

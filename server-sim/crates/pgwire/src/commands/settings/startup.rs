@@ -1,18 +1,22 @@
 //! Applies the settings in a startup message.
 
-use super::definitions::{TIME_ZONE, USER};
+use super::definitions::{EDITION, TIME_ZONE, USER};
 use super::time_zone::{self, UTC};
-use super::values::{Settings, misspelled};
+use super::values::Settings;
+use crate::SessionStart;
 use crate::error::{Error, Result, code};
 
 impl Settings {
-    /// JDBC always sends the zone of its machine. Unless `applies_zone` is set, only a zone in `options` counts.
+    /// JDBC always sends the zone of its machine. Unless `start` applies it, only a zone in `options` counts.
     pub(in crate::commands) fn at_startup(
         parameters: &[(&str, &str)],
-        applies_zone: bool,
+        start: SessionStart,
         warnings: &mut Vec<Error>,
     ) -> Result<Settings> {
         let mut settings = Settings::default();
+        if let Some(edition) = start.edition {
+            settings.store(EDITION, &edition.to_string());
+        }
         for (_, options) in parameters.iter().filter(|(name, _)| *name == "options") {
             settings.set_options(options)?;
         }
@@ -28,7 +32,7 @@ impl Settings {
                     ));
                 }
                 _ if name.starts_with("_pq_.") => {}
-                _ if !applies_zone
+                _ if !start.applies_client_zone
                     && name.eq_ignore_ascii_case(TIME_ZONE)
                     && time_zone::normalize(value).is_none_or(|zone| zone != UTC) =>
                 {
@@ -39,7 +43,8 @@ impl Settings {
         }
         settings.reset_transaction_modes();
         warnings.extend(settings.ignored_zone().map(zone_is_ignored));
-        warnings.extend(settings.custom().filter_map(|(name, _)| misspelled(name)));
+        warnings.extend(settings.custom().filter_map(|(name, _)| settings.lacks_effect(name)));
+        warnings.extend(settings.lacks_effect(EDITION));
         Ok(settings.into_initial())
     }
 

@@ -1,9 +1,9 @@
 //! The values of a session's settings.
 
 use super::definitions::{
-    self, APPLICATION, BYTEA_OUTPUT, DATE_STYLE, ENCODING, EXIT_ON_ERROR, FLOAT_DIGITS, INTERVAL_STYLE,
-    ISOLATION, READ_ONLY, REPEATABLE_READ, SEARCH_PATH, SKIP_ERRORS, TIME_ZONE, TRANSACTION_MODES,
-    TRANSACTION_WRITES,
+    self, APPLICATION, BYTEA_OUTPUT, DATE_STYLE, EDITION, ENCODING, EXIT_ON_ERROR, FLOAT_DIGITS,
+    INTERVAL_STYLE, ISOLATION, READ_ONLY, REPEATABLE_READ, SEARCH_PATH, SKIP_ERRORS, TIME_ZONE,
+    TRANSACTION_MODES, TRANSACTION_WRITES,
 };
 use super::quantity::MILLISECONDS;
 use super::search_path;
@@ -11,6 +11,7 @@ use crate::encoding::Encoding;
 use crate::error::{Error, Result, code};
 use crate::types::Style;
 use hstream_zone::Zone;
+use hstreamdb_proto::edition::{Edition, Scope};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,13 +34,14 @@ struct Values {
     style: Style,
     encoding: Option<Encoding>,
     hides_public: bool,
+    edition: Option<Edition>,
 }
 
 impl Settings {
     /// Returns the value of a setting, whose name may have any letter case.
     pub fn get(&self, name: &str) -> Option<&str> {
         match definitions::find(name) {
-            Some(definition) => Some(self.stored(definition.name).unwrap_or(definition.default)),
+            Some(definition) => Some(self.chosen(definition.name).unwrap_or(definition.default)),
             None => self.stored(&name.to_ascii_lowercase()),
         }
     }
@@ -50,7 +52,7 @@ impl Settings {
         known.sort_by_cached_key(|known| known.name.to_ascii_lowercase());
         known
             .into_iter()
-            .map(|known| (known.name, self.stored(known.name).unwrap_or(known.default), known.description))
+            .map(|known| (known.name, self.chosen(known.name).unwrap_or(known.default), known.description))
             .chain(self.custom().map(|(name, value)| (name, value, "")))
     }
 
@@ -64,7 +66,9 @@ impl Settings {
 
     /// Returns the value after `RESET`.
     pub fn initial(&self, name: &str) -> &str {
-        let default = || definitions::find(name).map_or("", |known| known.default);
+        let default = || {
+            definitions::find(name).map_or("", |known| self.of_edition(known.name).unwrap_or(known.default))
+        };
         self.0.initial.get(&key(name)).map_or_else(default, String::as_str)
     }
 
@@ -150,7 +154,25 @@ impl Settings {
 
     /// Whether the option `ONLINE` is the default of this session.
     pub fn replaces_online(&self) -> bool {
-        self.stored(definitions::ONLINE) == Some("on")
+        self.chosen(definitions::ONLINE) == Some("on")
+    }
+
+    /// The value of `hstream.edition`.
+    #[doc(hidden)]
+    pub fn edition(&self) -> Option<Edition> {
+        self.0.edition
+    }
+
+    /// The value of `hstream.utc_dates`.
+    #[doc(hidden)]
+    pub fn allows_utc_dates(&self) -> bool {
+        self.chosen(definitions::UTC_DATES) != Some("off")
+    }
+
+    /// The value of `hstream.max_source_outage`.
+    #[doc(hidden)]
+    pub fn max_source_outage(&self) -> Duration {
+        self.timeout(definitions::MAX_SOURCE_OUTAGE).unwrap_or_default()
     }
 
     pub fn statement_timeout(&self) -> Option<Duration> {
@@ -215,8 +237,27 @@ impl Settings {
     }
 
     fn timeout(&self, name: &str) -> Option<Duration> {
-        let milliseconds = MILLISECONDS.parse(self.stored(name)?)? as u64;
+        let milliseconds = MILLISECONDS.parse(self.chosen(name)?)? as u64;
         (milliseconds > 0).then(|| Duration::from_millis(milliseconds))
+    }
+
+    /// Returns the value that the session has set, or else that of its edition.
+    fn chosen(&self, name: &str) -> Option<&str> {
+        self.stored(name).or_else(|| self.of_edition(name))
+    }
+
+    fn of_edition(&self, name: &str) -> Option<&'static str> {
+        self.0.edition?.values(Scope::Session).find(|(option, _)| *option == name).map(|(_, value)| value)
+    }
+
+    /// Returns a warning if a setting with this server's prefix is valid, but does nothing.
+    pub(crate) fn lacks_effect(&self, name: &str) -> Option<Error> {
+        if !name.eq_ignore_ascii_case(EDITION) {
+            return misspelled(name);
+        }
+        let edition = self.0.edition.filter(|edition| !edition.has_scope(Scope::Session))?;
+        let warning = Error::new(code::WARNING, format!("edition {edition} has no entries for sessions"));
+        Some(warning.with_hint(format!("Set {EDITION} to {}.", Edition::NEWEST)))
     }
 
     fn stored(&self, name: &str) -> Option<&str> {
@@ -255,6 +296,10 @@ impl Settings {
                 let encoding = Encoding::named(value(ENCODING)).and_then(|(_, encoding)| encoding);
                 Arc::make_mut(&mut self.0).encoding = encoding;
             }
+            EDITION => {
+                let edition = value(EDITION).parse().ok();
+                Arc::make_mut(&mut self.0).edition = edition;
+            }
             SEARCH_PATH => {
                 let hides_public = self.search_path().iter().all(|schema| schema != "public");
                 Arc::make_mut(&mut self.0).hides_public = hides_public;
@@ -283,7 +328,7 @@ pub(crate) fn unknown(name: &str) -> Error {
 }
 
 /// Returns the warning for an unknown name with this server's prefix. It is valid as a custom setting.
-pub(crate) fn misspelled(name: &str) -> Option<Error> {
+fn misspelled(name: &str) -> Option<Error> {
     let has_prefix = name.split('.').next().is_some_and(|prefix| prefix.eq_ignore_ascii_case("hstream"));
     (has_prefix && is_custom(name)).then(|| Error { code: code::WARNING, ..unknown(name) })
 }

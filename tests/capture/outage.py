@@ -1,0 +1,54 @@
+"""Reads a captured table through the PostgreSQL port while its database is down."""
+
+from __future__ import annotations
+
+from typing import Any
+
+import database
+import psycopg
+import server
+from copies import options
+
+SELECT = "SELECT total FROM stock"
+
+
+def rows_or_refusal(session: psycopg.Connection[Any], sql: str = SELECT) -> Any:
+    try:
+        return session.execute(sql).fetchall()
+    except psycopg.errors.ObjectNotInPrerequisiteState:
+        return "refused"
+
+
+def check() -> None:
+    """Only a read with the edition continues, and only for a source that retries within the bound."""
+    port = server.free_port()
+    url = f"postgresql://tester@127.0.0.1:{port}/postgres"
+    with database.started("fsync=off") as source, server.started("--postgres-port", str(port)) as node:
+        source.query("CREATE TABLE items (id int PRIMARY KEY, units int); INSERT INTO items VALUES (1, 5)")
+        login = options(host="127.0.0.1", port=source.port, user="postgres", database="postgres")
+        selection = options(table_pattern="*", purpose="copy")
+        node.execute(f"CREATE SOURCE CONNECTOR shop FROM postgresql WITH ({login}, {selection})")
+        node.execute("CREATE TABLES FROM CONNECTOR shop")
+        plain = psycopg.connect(url, autocommit=True)
+        lenient = psycopg.connect(url, autocommit=True, options="-c hstream.edition=2028")
+        plain.execute("CREATE VIEW stock AS SELECT sum(units) AS total FROM items")
+        plain.execute("CREATE TABLE totals (total int PRIMARY KEY)")
+        server.poll("the snapshot", lambda: rows_or_refusal(plain) == [(5,)] or None)
+
+        def has_result(expected: Any) -> bool | None:
+            assert rows_or_refusal(lenient) in ([(5,)], [(6,)])
+            return rows_or_refusal(plain) == expected or None
+
+        source.crash()
+        server.poll("the outage", lambda: has_result("refused"))
+        assert rows_or_refusal(lenient, f"INSERT INTO totals {SELECT}") == "refused"
+        lenient.execute("SET hstream.max_source_outage = 1")
+        server.poll("the end of the bound", lambda: rows_or_refusal(lenient) == "refused" or None)
+        lenient.execute("RESET hstream.max_source_outage")
+
+        source.start()
+        source.query("UPDATE items SET units = 6")
+        server.poll("the recovery", lambda: has_result([(6,)]))
+
+        node.execute("PAUSE CONNECTOR shop")
+        server.poll("the pause", lambda: rows_or_refusal(lenient) == "refused" or None)

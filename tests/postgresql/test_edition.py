@@ -1,0 +1,73 @@
+"""The edition of a session. PostgreSQL has no counterpart, so these tests state the results."""
+
+from __future__ import annotations
+
+import unittest
+from typing import Any
+
+import psycopg
+from harness import ours, started
+
+SETTINGS = "SELECT current_setting('hstream.edition'), current_setting('hstream.online')"
+
+
+class Edition(unittest.TestCase):
+    def setUp(self) -> None:
+        self.session = ours().connect(options="-c hstream.edition=2028")
+        self.addCleanup(self.session.close)
+
+    def run_sql(self, sql: str) -> Any:
+        cursor = self.session.execute(sql)
+        return cursor.fetchall() if cursor.description else None
+
+    def test_only_its_own_flag_chooses_it_and_a_given_setting_wins(self) -> None:
+        with started("--edition", "2028") as node:
+            self.assertEqual([("none", "off")], node.execute(SETTINGS))
+        with started("--postgres-edition", "2028") as node, node.connect() as session:
+            for statement, expected in [
+                ("SELECT 1", ("2028", "on")),
+                ("SET hstream.online = off", ("2028", "off")),
+                ("RESET hstream.online", ("2028", "on")),
+                ("SET hstream.edition = 'none'", ("none", "off")),
+                ("RESET ALL", ("2028", "on")),
+            ]:
+                session.execute(statement)
+                self.assertEqual([expected], session.execute(SETTINGS).fetchall(), statement)
+
+    def test_an_edition_without_entries_warns(self) -> None:
+        notices: list[Any] = []
+        self.session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        self.run_sql("SET hstream.edition = 2027")
+        self.assertEqual(["edition 2027 has no entries for sessions"], notices)
+
+    def test_streams_keep_their_records_and_queries_include_them(self) -> None:
+        self.run_sql("""
+            CREATE STREAM kept (n INT); INSERT INTO kept VALUES (1), (2), (3);
+            CREATE STREAM kept_big AS SELECT n FROM kept WHERE n > 1; INSERT INTO kept VALUES (4);
+            CREATE STREAM kept_copy (n INT); INSERT INTO kept_copy SELECT n FROM kept
+        """)
+        self.assertEqual([(4,)], self.run_sql("SELECT count(*) FROM kept_copy"), "a copy still runs once")
+        first = self.run_sql("SELECT n FROM kept_big EMIT CHANGES LIMIT 3 WITH (START = EARLIEST)")
+        self.assertEqual([(2,), (3,), (4,)], first)
+        server = ours().server
+        assert server
+        for name in ("kept", "kept_big"):
+            self.assertEqual(0, server.request(f"/v1/streams/{name}")["backlog_duration"], name)
+        with self.assertRaises(psycopg.errors.DuplicateTable):
+            self.run_sql("CREATE STREAM kept (n INT)")
+
+    def test_a_view_that_would_take_dates_in_utc_is_refused(self) -> None:
+        self.run_sql("""
+            SET TIME ZONE 'America/New_York';
+            CREATE TABLE flown (k INT PRIMARY KEY, at TIMESTAMPTZ, day DATE DEFAULT current_date, note TEXT)
+        """)
+        create = "CREATE OR REPLACE VIEW flown_{} AS SELECT k, {} AS value FROM flown"
+        for value in ("at::date", "date_trunc('month', at)", "extract(hour FROM at)", "to_char(at, 'YYYY-MM-DD')"):
+            with self.assertRaisesRegex(psycopg.errors.FeatureNotSupported, "AT TIME ZONE 'America/New_York'"):
+                self.run_sql(create.format("refused", value))
+        for index, value in enumerate(
+            ["(at AT TIME ZONE 'America/New_York')::date", "at + interval '1 month'", "note::date", "day + 1"]
+        ):
+            self.run_sql(create.format(index, value))
+        self.run_sql("SET hstream.utc_dates = on")
+        self.run_sql(create.format("accepted", "at::date"))
