@@ -40,7 +40,7 @@ async fn main() -> Result<()> {
     let client = Client::builder()
         .url(format!("hstream://{via}"))
         .host_mapping(server, via)
-        .edition(2027)
+        .edition(2028)
         .connect()
         .await?;
     if matches!(step.as_str(), "append" | "append-rows" | "append-all-but-last") {

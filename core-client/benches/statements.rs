@@ -20,7 +20,7 @@ async fn main() -> Result<()> {
     let [keys, clients, seconds] =
         [keys, clients, seconds].map(|text| text.parse::<u64>().expect("a number"));
     let connected =
-        try_join_all((0..clients).map(|_| Client::builder().url(url).edition(2027).connect())).await?;
+        try_join_all((0..clients).map(|_| Client::builder().url(url).edition(2028).connect())).await?;
     let end = Instant::now() + Duration::from_secs(seconds);
     let runs = connected.iter().zip(0..).map(async |(client, number): (_, u64)| {
         let mut calls = 0;

@@ -3,7 +3,7 @@
     import asyncio, hstreamdb
 
     async def main():
-        async with hstreamdb.connect("hstream://127.0.0.1:6570", edition=2027) as client:
+        async with hstreamdb.connect("hstream://127.0.0.1:6570", edition=2028) as client:
             await client.create_stream("orders")
             await client.create_subscription("billing", "orders")
             async with client.producer("orders") as producer:

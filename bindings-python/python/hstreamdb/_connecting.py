@@ -54,7 +54,7 @@ def connect(
 
     Use `client = await connect(...)`, or `async with connect(...) as client` to close the client after the block.
 
-    A new program passes `edition=2027`, a set of better defaults: streams keep their records, new subscriptions include
+    A new program passes `edition=2028`, a set of better defaults: streams keep their records, new subscriptions include
     the stored ones, failed records return within seconds, values have Python's types, and the client works after
     `fork`. With `lazy_connect=True`, the first call connects, so the server need not be up yet.
 

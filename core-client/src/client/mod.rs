@@ -39,7 +39,7 @@ use std::{
 /// use std::time::Duration;
 ///
 /// // `url` is an address such as "hstream://127.0.0.1:6570".
-/// let client = Client::builder().url(url).edition(2027).await?;
+/// let client = Client::builder().url(url).edition(2028).await?;
 /// client.create_stream("orders", StreamOptions::new().shard_count(3)).await?;
 /// let id = client.append("orders", Record::raw("2 apples")).await?;
 /// println!("stored as {id}");

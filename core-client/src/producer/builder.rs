@@ -87,7 +87,7 @@ impl ProducerBuilder {
     }
 
     /// Sets the treatment of a record with a value that does not fit its declared column. Default: `Refuse` with the
-    /// edition 2027, and otherwise `Warn`, which logs the first such record.
+    /// an edition, and otherwise `Warn`, which logs the first such record.
     ///
     /// A refusal is an `InvalidArgument` error, and nothing of its call is stored. Fields without a column, and the
     /// records of a stream without declared columns, always pass.
