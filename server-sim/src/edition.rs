@@ -38,6 +38,7 @@ impl EditionValues {
             from_earliest: self.is(Scope::Statement, "START", "EARLIEST"),
             strict_over_tables: self.is(Scope::Statement, "STRICT", "TRUE"),
             wait: self.is(Scope::Statement, "WAIT", "TRUE"),
+            keeps_totals: self.is(Scope::Statement, "STATE", "REBUILD"),
             keeps_position: self.is(Scope::Sink, "keep_position", "true"),
             ..settings
         }
@@ -49,6 +50,7 @@ impl EditionValues {
         Settings {
             keeps_records: self.is(Scope::Session, "DURATION", "UNLIMITED"),
             from_earliest: self.is(Scope::Session, "START", "EARLIEST"),
+            keeps_totals: self.is(Scope::Session, "STATE", "REBUILD"),
             keeps_position: self.is(Scope::Session, "keep_position", "true"),
             ..settings
         }

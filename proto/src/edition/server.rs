@@ -72,6 +72,6 @@ pub(super) static E2028: &[Entry] = &[Entry {
     scope: Scope::Statement,
     option: "STATE",
     value: "REBUILD",
-    with: "A replacement or a refresh keeps the totals or computes them again. If it can do neither, it is refused.",
-    without: "It may discard totals, and then warns.",
+    with: "A replacement or a refresh keeps the totals, computes them again, or is refused. A second `INSERT … SELECT` between the same streams needs `START`.",
+    without: "It may discard totals, and then warns. That `INSERT` skips the stored records.",
 }];

@@ -188,10 +188,14 @@ pub(super) async fn create_query_in_namespace(
     let wire::CreateQueryWithNamespaceRequest { sql, query_name: id, namespace } = request.into_inner();
     let text =
         SqlText { namespace: &namespace, ..SqlText::new(&sql, Settings { creates_query: true, ..settings }) };
-    let statement = Prepared::new(node, text).await;
+    let mut statement = Prepared::new(node, text).await;
     // The response has no room for a warning, so a query that differs remains an error.
     if statement.as_ref().ok().and_then(Prepared::repeated_query).is_some_and(|existing| existing == id) {
         return call.respond(query::get(node, wire::GetQueryRequest { id }).await);
+    }
+    // The owner does not know the edition, so it would not repeat this refusal.
+    if let Ok(statement) = &mut statement {
+        statement.protect_totals().map_err(status)?;
     }
     let rendered = statement.as_ref().map_or_else(|_| sql.clone(), Prepared::rendered);
     let new = NewQuery { id, statement: statement.and_then(Prepared::into_new_query) };

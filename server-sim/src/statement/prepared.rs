@@ -90,6 +90,11 @@ impl Prepared {
         self.parsed.context.is_strict && !self.parsed.context.skips_errors()
     }
 
+    /// Applies the setting `keeps_totals` to a statement that does not use [`Prepared::run`].
+    pub(crate) fn protect_totals(&mut self) -> Result<()> {
+        queries(&self.node)?.protect_totals(self.node.caller(), &self.action, &mut self.parsed)
+    }
+
     /// Returns the statement of a query that its caller names itself.
     pub(crate) fn into_new_query(self) -> Result<NewStatement> {
         self.parsed.new_statement(self.action)
@@ -166,7 +171,7 @@ impl Prepared {
             return self.run_checked(call).await.map(Outcome::Reply);
         }
         let has_reply = self.kind() == OutcomeKind::Reply;
-        let Prepared { node, action, parsed, .. } = self;
+        let Prepared { node, action, mut parsed, .. } = self;
         let _running = has_reply.then(|| node.statements.track());
         let change = audit::change(&node, &action, &parsed);
         let has_entry = change.is_some();
@@ -208,7 +213,7 @@ impl Prepared {
             }
             action => {
                 let is_read = reads_catalog(&action);
-                let reply = Box::pin(refresh::run_with_readers(&node, call, action, &parsed, run_step));
+                let reply = Box::pin(refresh::run_with_readers(&node, call, action, &mut parsed, run_step));
                 // The general error for an expired deadline says that a change may have been applied.
                 let reply = if is_read { read.await_store(reply).await } else { reply.await };
                 if let (Err(error), false) = (&reply, has_entry) {

@@ -6,7 +6,7 @@ use hstreamdb_proto::api::{CommandQuery, CreateQueryRequest};
 use hstreamdb_proto::metadata::EDITION;
 use hstreamdb_proto::structure::Object;
 use serde_json::{Value, json};
-use tonic::{Code, Status};
+use tonic::{Code, Request, Status};
 
 async fn run(node: &Wire, sql: &str) -> Result<String, Status> {
     let response =
@@ -51,5 +51,39 @@ async fn forwarded_statements_keep_the_values_of_the_edition() {
     let mut unknown = with_edition(CommandQuery { stmt_text: "SHOW STREAMS".to_owned() });
     unknown.metadata_mut().insert(EDITION, 2026_u16.into());
     assert_eq!(other.execute_query(unknown).await.unwrap_err().code(), Code::InvalidArgument);
+    cluster.shutdown().await;
+}
+
+fn in_2028<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert(EDITION, 2028_u16.into());
+    request
+}
+
+#[tokio::test]
+async fn totals_are_protected_on_another_owner_and_in_the_call_that_names_a_query() {
+    let cluster = steady_cluster(2).await;
+    let owner = wire(&cluster, 1).await;
+    let mut other = wire(&cluster, 2).await;
+    let counts =
+        |key: &str| format!("CREATE OR REPLACE STREAM counts AS SELECT COUNT(*) FROM s GROUP BY {key}");
+    for sql in ["CREATE STREAM s", "CREATE STREAM copied", "INSERT INTO copied SELECT a FROM s", &counts("a")]
+    {
+        run(&owner, sql).await.expect(sql);
+    }
+    let refused = other.execute_query(in_2028(CommandQuery { stmt_text: counts("b") })).await.unwrap_err();
+    assert!(refused.message().contains("STATE = WARN"), "{refused}");
+    // Some of these names belong to the first node.
+    for number in 0..6 {
+        for (sql, remedy) in
+            [(&*counts("b"), "STATE = WARN"), ("INSERT INTO copied SELECT b FROM s", "START")]
+        {
+            let request = CreateQueryRequest { sql: sql.to_owned(), query_name: format!("q{number}") };
+            let refused = other.create_query(in_2028(request)).await.expect_err(sql);
+            assert!(refused.message().contains(remedy), "{refused}");
+        }
+    }
+    let stmt_text = counts("b WITH (STATE = WARN)");
+    other.execute_query(in_2028(CommandQuery { stmt_text })).await.unwrap();
     cluster.shutdown().await;
 }

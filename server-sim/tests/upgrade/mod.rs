@@ -19,6 +19,7 @@ mod plans;
 mod queries;
 mod queues_and_mirrors;
 mod release;
+mod replacements;
 mod retention;
 mod stored_state;
 mod table_logs;

@@ -13,6 +13,8 @@ use serde::{Deserialize, Serialize};
 pub(super) const NODES: &str = "query/node/";
 /// Options of statements. Nodes of release 0.9 look for these features before they use the options.
 const OPTION_FEATURES: [&str; 2] = ["the option ONLINE", "the option SKIP_ERRORS"];
+/// The value `WARN`, and a `REBUILD` that refuses no change which loses nothing.
+pub(in crate::query) const STATE_DEFAULT: &str = "STATE = WARN or the default STATE = REBUILD";
 
 /// The capabilities of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +36,7 @@ pub(crate) struct SqlCapability {
 pub(crate) fn sql_features(engine: Option<&dyn Engine>) -> FeatureNames {
     let mut features = engine.map_or_else(feature::supported, |engine| engine.planner().features());
     features.extend(OPTION_FEATURES.map(str::to_owned));
+    features.insert(STATE_DEFAULT.to_owned());
     features.insert(zone_rules_feature());
     let release = engine.map_or(Release::CURRENT, |engine| engine.planner().release());
     features.extend(StoredRelease::of(release).map(StoredRelease::feature));

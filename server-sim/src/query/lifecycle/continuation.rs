@@ -17,11 +17,12 @@ const RECORDS_MISSING: &str = "the view was rebuilt, but its source no longer ha
 const STATE_DISCARDED: &str = "the statement or one of its views has changed, so the query has discarded its state; it starts \
                                from the current rows of its views and from the unread records of its streams";
 const DISCARDED_ON_REQUEST: &str = "the query has discarded its state; it starts from the current rows of its tables and views, and \
-                                    from the unread records of its streams";
+                                    from the unread records of its streams; run STATE = DISCARD only once, because each \
+                                    repetition discards the state again";
 const TYPES_CHANGED: &str = "the declared columns of a source have changed, so the query has discarded its state and counts only \
                              new records";
 const PLAN_KEPT: &str = "the query keeps its state, and with it the plan of an earlier release; to get the current plan, \
-                               drop the query and create it again, or add WITH (STATE = DISCARD)";
+                               drop the query and create it again, or run the statement once WITH (STATE = DISCARD)";
 
 /// The effect of a replacement on the state of its query.
 #[derive(Debug, Clone)]
@@ -41,12 +42,7 @@ impl Continuation {
         let (Continuation::Resume { notice }
         | Continuation::Reset { notice }
         | Continuation::Rebuild { notice, .. }) = self;
-        notice.as_deref().filter(|notice| *notice != PLAN_KEPT)
-    }
-
-    /// Like [`Continuation::loss`], if the results differ from now on.
-    pub(super) fn lasting_loss(&self) -> Option<&str> {
-        self.loss().filter(|notice| *notice != GROUPS_KEPT)
+        notice.as_deref().filter(|notice| *notice != PLAN_KEPT && *notice != GROUPS_KEPT)
     }
 }
 
@@ -59,8 +55,7 @@ impl Queries {
         after: &mut Definition,
         new: &NewStatement,
     ) -> Result<Continuation> {
-        let policy = new.server_options.state;
-        if policy == Some(StatePolicy::Discard) {
+        if new.server_options.state == Some(StatePolicy::Discard) {
             return Ok(Continuation::Reset { notice: Some(DISCARDED_ON_REQUEST.to_owned()) });
         }
         let mut chosen = self.continuation_as(before, after, new).await;
@@ -72,7 +67,7 @@ impl Queries {
         let Some(kept) = self.with_plan_of(before, after).filter(|_| !is_lossless) else { return chosen };
         let notice = match (self.continuation_as(before, &kept, new).await, &chosen) {
             (Ok(Continuation::Resume { notice: None }), _) => {
-                let is_harmless = policy == Some(StatePolicy::Rebuild) || !self.has_stateful_readers(before);
+                let is_harmless = self.may_rebuild_unchanged(before, new);
                 if (after.is_function_of_tables() && is_harmless) || self.can_rebuild(before, after).await? {
                     return Ok(Continuation::Rebuild { keeps_start: true, notice: None });
                 }
@@ -87,6 +82,15 @@ impl Queries {
         };
         *after = kept;
         Ok(Continuation::Resume { notice: Some(notice) })
+    }
+
+    /// Whether a view may be rebuilt although its statement needs no rebuild. That outdates its readers. Programs repeat
+    /// their definitions with `STATE = REBUILD` at each start, and those of the readers would then be refused.
+    pub(super) fn may_rebuild_unchanged(&self, view: &Definition, new: &NewStatement) -> bool {
+        let options = new.server_options;
+        let is_requested =
+            options.state == Some(StatePolicy::Rebuild) && (new.is_refresh || options.cascade == Some(true));
+        is_requested || !self.has_stateful_readers(view)
     }
 
     /// Whether a query that reads a view would lose state or repeat results, if its own statement were repeated after a
@@ -147,7 +151,11 @@ impl Queries {
         {
             return Err(other_mode(before, &changes));
         }
-        if !new.options.from_earliest || known.is_empty() {
+        let was_from_earliest = stored.as_ref().is_some_and(|((_, options), _)| options.from_earliest);
+        // Such a query has already started there, so `STATE` decides whether it may continue without its state.
+        let has_started =
+            !before.is_view && was_from_earliest && !keeps_groups && new.server_options.state.is_some();
+        if !new.options.from_earliest || known.is_empty() || has_started {
             let would_be_false = match keeps_groups {
                 true => changes.mixes_ages || changes_meaning,
                 false => {
@@ -183,7 +191,6 @@ impl Queries {
             }
         }
         let streams = new_inputs.iter().filter_map(Input::as_stream).count();
-        let was_from_earliest = stored.as_ref().is_some_and(|((_, options), _)| options.from_earliest);
         if keeps_groups && (was_from_earliest || known.len() < streams) {
             let notices = before
                 .is_view
@@ -210,7 +217,7 @@ impl Queries {
 
     /// Whether a view can count the same records again, without another effect. A join with a view would find other
     /// rows now.
-    pub(super) async fn can_rebuild(&self, before: &Definition, after: &Definition) -> Result<bool> {
+    async fn can_rebuild(&self, before: &Definition, after: &Definition) -> Result<bool> {
         let (old_inputs, new_inputs) = (before.inputs(), after.inputs());
         let known = known_streams(&old_inputs, &new_inputs);
         let has_same_streams = known.len() == old_inputs.len() && known.len() == new_inputs.len();
@@ -220,15 +227,33 @@ impl Queries {
             && self.is_untrimmed(&known).await?)
     }
 
-    /// Whether a view with `START = EARLIEST` can count all its records again, without writing a dead letter twice.
+    /// Like [`Queries::can_rebuild`], also for a view that has or gains other sources, unless it looks rows up.
+    pub(super) async fn can_rebuild_on_request(
+        &self,
+        before: &Definition,
+        after: &Definition,
+    ) -> Result<bool> {
+        if self.context.traits_of(before).looks_up_rows {
+            self.can_rebuild(before, after).await
+        } else {
+            self.can_read_again(before, after).await
+        }
+    }
+
+    /// Whether a view with `START = EARLIEST` can count all its records again.
     async fn can_count_from_earliest(&self, before: &Definition, after: &Definition) -> Result<bool> {
+        Ok(self.is_from_earliest(before)
+            && !before.names_no_stream()
+            && self.can_read_again(before, after).await?)
+    }
+
+    /// Whether a view keeps all its streams, and can read its records again without writing a dead letter twice.
+    async fn can_read_again(&self, before: &Definition, after: &Definition) -> Result<bool> {
         let old_inputs = before.inputs();
         let known = known_streams(&old_inputs, &after.inputs());
         let streams = old_inputs.iter().filter_map(Input::as_stream).count();
         Ok(before.is_view
-            && self.is_from_earliest(before)
             && after.dead_letters.is_none()
-            && streams > 0
             && known.len() == streams
             && self.is_untrimmed(&known).await?)
     }
@@ -266,7 +291,7 @@ impl Queries {
 fn other_mode(query: &Definition, changes: &Replacement) -> ServerError {
     refused(format!(
         "{} was not replaced, because the other mode computes {} differently, and the records cannot be counted again; keep the \
-         mode WITH (STRICT = {}), or start with empty groups WITH (STATE = DISCARD)",
+         mode WITH (STRICT = {}), or start with empty groups WITH (STATE = DISCARD), which you must run only once",
         query.reader_id(),
         if changes.new_columns.is_empty() { "its groups".to_owned() } else { changes.new_columns.join(", ") },
         if query.is_strict() { "TRUE" } else { "FALSE" },

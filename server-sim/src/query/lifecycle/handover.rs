@@ -77,8 +77,8 @@ impl Queries {
         let stream = &before.result.name;
         let refusal = |remedy| {
             format!(
-                "{subject} was not replaced, because it cannot withdraw its earlier results ({why}); {remedy}add \
-                 WITH (STATE = DISCARD) to leave them in {stream}"
+                "{subject} was not replaced, because it cannot withdraw its earlier results ({why}); {remedy}run \
+                 the statement once WITH (STATE = DISCARD) to leave them in {stream}"
             )
         };
         match policy {
@@ -86,8 +86,8 @@ impl Queries {
             _ if is_transient => {
                 return Err(ServerError::new(Class::ServerNotAvailable, refusal("try again, or ")));
             }
-            Some(_) => return Err(refused(refusal(""))),
-            None => {}
+            Some(StatePolicy::Keep | StatePolicy::Rebuild) => return Err(refused(refusal(""))),
+            Some(StatePolicy::Warn) | None => {}
         }
         let warning = format!(
             "the query cannot withdraw its earlier results ({why}), so the rows that it now lacks stay in {stream} \

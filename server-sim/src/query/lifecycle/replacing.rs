@@ -139,8 +139,7 @@ impl Queries {
         statement: &NewStatement,
     ) -> Result<Continuation> {
         let continuation = self.continuation(before, after, statement).await?;
-        let continuation =
-            self.with_policy(continuation, statement.server_options.state, before, after).await?;
+        let continuation = self.with_policy(continuation, statement, before, after).await?;
         if !matches!(continuation, Continuation::Resume { .. }) || after.needs_protected_journal() {
             self.check_state_fits(before)?;
         }
@@ -176,7 +175,7 @@ impl Queries {
         let mut views = BTreeMap::new();
         let recreated = recreated_source(&before, &after, &continuation);
         let lookups = self.repeated_lookups(&before, &after, &continuation);
-        let loss = continuation.lasting_loss().map(str::to_owned).or_else(|| recreated.clone());
+        let loss = continuation.loss().map(str::to_owned).or_else(|| recreated.clone());
         let starts_anew = matches!(
             continuation,
             Continuation::Reset { .. } | Continuation::Rebuild { keeps_start: false, .. }

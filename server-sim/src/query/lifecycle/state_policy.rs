@@ -3,13 +3,13 @@
 use super::continuation::Continuation;
 use crate::error::Result;
 use crate::query::definitions::definition::Definition;
-use crate::query::definitions::statement::refused;
+use crate::query::definitions::statement::{NewStatement, refused};
 use crate::query::running::manager::Queries;
 use hstream_query::internal::StatePolicy;
 
 const WOULD_REPEAT: &str = "a rebuild would write its results a second time";
-const REBUILD_NEEDS: &str = "a rebuild needs the same streams with all counted records, and neither a view as a source nor a \
-                             dead-letter stream";
+const REBUILD_NEEDS: &str = "a rebuild needs the same streams with all counted records, no dead-letter stream, and \
+                             START = EARLIEST if the view looks rows up";
 
 impl Queries {
     /// Returns a continuation that loses nothing, if the statement has the option.
@@ -19,10 +19,11 @@ impl Queries {
     pub(super) async fn with_policy(
         &self,
         chosen: Continuation,
-        policy: Option<StatePolicy>,
+        new: &NewStatement,
         before: &Definition,
         after: &Definition,
     ) -> Result<Continuation> {
+        let policy = new.server_options.state.filter(|policy| *policy != StatePolicy::Warn);
         // Such a query loses nothing. If it cannot list its old results, that has a warning of its own.
         if matches!(policy, None | Some(StatePolicy::Rebuild))
             && matches!(chosen, Continuation::Reset { notice: Some(_) })
@@ -35,10 +36,13 @@ impl Queries {
         let obstacle = if after.is_view { REBUILD_NEEDS } else { WOULD_REPEAT };
         let keeps_earlier_zone_rules = matches!(chosen, Continuation::Resume { notice: None })
             && before.outdated_zone(self.context.engine.as_deref()).is_some();
-        if policy == Some(StatePolicy::Rebuild) && keeps_earlier_zone_rules {
+        if policy == Some(StatePolicy::Rebuild)
+            && keeps_earlier_zone_rules
+            && self.may_rebuild_unchanged(before, new)
+        {
             return Ok(if resets_without_loss {
                 Continuation::Reset { notice: None }
-            } else if self.can_rebuild(before, after).await? {
+            } else if self.can_rebuild_on_request(before, after).await? {
                 Continuation::Rebuild { keeps_start: true, notice: None }
             } else {
                 let remedy = if after.is_view {
@@ -47,8 +51,8 @@ impl Queries {
                     "use STATE = DISCARD"
                 };
                 let notice = format!(
-                    "the query keeps its state from earlier time zone rules, because {obstacle}; {remedy} to start with \
-                     empty state"
+                    "the query keeps its state from earlier time zone rules, because {obstacle}; {remedy} once to start \
+                     with empty state"
                 );
                 Continuation::Resume { notice: Some(notice) }
             });
@@ -63,7 +67,11 @@ impl Queries {
         if resets_without_loss {
             return Ok(Continuation::Reset { notice: None });
         }
-        let remedy = match (policy, self.can_rebuild(before, after).await?) {
+        // It has no totals. The warning stays, because a query that had failed may be within a record.
+        if policy == StatePolicy::Rebuild && self.context.traits_of(before).is_record_wise {
+            return Ok(chosen);
+        }
+        let remedy = match (policy, self.can_rebuild_on_request(before, after).await?) {
             (StatePolicy::Rebuild, true) => {
                 return Ok(Continuation::Rebuild { keeps_start: true, notice: None });
             }
@@ -71,8 +79,8 @@ impl Queries {
             _ => obstacle,
         };
         Err(refused(format!(
-            "{} was not replaced, because it cannot keep its state; {remedy}. Use WITH (STATE = DISCARD) to \
-             replace it with empty state, or leave out STATE to accept this effect: {loss}",
+            "{} was not replaced, because it cannot keep its state; {remedy}. Run the statement once WITH \
+             (STATE = DISCARD) to start with empty state, or WITH (STATE = WARN) to accept this effect: {loss}",
             before.reader_id()
         )))
     }

@@ -99,13 +99,18 @@ impl Queries {
 
     /// Returns a query that has written results of the same records to the target of an `INSERT … SELECT`.
     pub(crate) fn earlier_writer(&self, new: &NewStatement) -> Option<Arc<Definition>> {
-        let target =
-            self.context.streams.by_name(&new.result).filter(|_| new.into == QueryTarget::Stream)?.id;
+        self.earlier_writers(new).into_iter().min_by_key(|one| one.terminated)
+    }
+
+    /// Lists all such queries.
+    pub(super) fn earlier_writers(&self, new: &NewStatement) -> Vec<Arc<Definition>> {
+        let target = self.context.streams.by_name(&new.result).filter(|_| new.into == QueryTarget::Stream);
+        let Some(target) = target else { return Vec::new() };
         let catalog = self.context.catalog.read();
         let writers = catalog
             .definitions()
-            .filter(|one| !one.is_view && !one.is_deleted() && one.result.stream == target);
-        writers.filter(|one| share_stream(one, new)).min_by_key(|one| one.terminated).cloned()
+            .filter(|one| !one.is_view && !one.is_deleted() && one.result.stream == target.id);
+        writers.filter(|one| share_stream(one, new)).cloned().collect()
     }
 }
 

@@ -130,7 +130,7 @@ pub(super) fn is_same_text(one: &str, other: &str) -> bool {
 }
 
 /// A formatter changes the case of keywords, which must not start a second query that writes the same results.
-fn is_same_apart_from_case(stored: &Definition, new: &NewStatement) -> bool {
+pub(super) fn is_same_apart_from_case(stored: &Definition, new: &NewStatement) -> bool {
     let fold = |token: &str| {
         if token.ends_with(['\'', '"', '`', '$']) { token.to_owned() } else { token.to_ascii_uppercase() }
     };

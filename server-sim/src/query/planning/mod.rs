@@ -14,6 +14,7 @@ pub(super) mod schemas;
 pub(super) mod settings;
 mod source_columns;
 pub(super) mod stalling;
+mod state_default;
 mod strict_default;
 pub(super) mod validation;
 pub(super) mod view_copies;

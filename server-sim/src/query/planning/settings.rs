@@ -25,6 +25,8 @@ pub(crate) struct Settings {
     pub if_not_exists: bool,
     /// The default of `ONLINE`.
     pub online: bool,
+    /// `STATE = REBUILD` is the default, and a second `INSERT … SELECT` between the same streams needs `START`.
+    pub keeps_totals: bool,
     /// `keep_position` is the default of a new database sink.
     pub keeps_position: bool,
     /// The call must create a query, so no default may turn `INSERT … SELECT` into a single copy.
@@ -61,6 +63,7 @@ impl Settings {
             keeps_records: false,
             if_not_exists: false,
             online: false,
+            keeps_totals: false,
             keeps_position: false,
             creates_query: false,
             is_push: false,

@@ -47,9 +47,10 @@ pub(super) async fn run_with_readers(
     node: &Access,
     call: &Call,
     action: Action,
-    parsed: &Parsed,
+    parsed: &mut Parsed,
     run_step: RunStep,
 ) -> Result<Reply> {
+    node.as_server().queries.protect_totals(node.caller(), &action, parsed)?;
     let name = match &action {
         Action::CreateQuery(QueryCreation { into: QueryTarget::View, name, or_replace: true, .. })
         | Action::AlterTable(TableChange { name, .. })
@@ -61,16 +62,16 @@ pub(super) async fn run_with_readers(
         _ => return creation::run(node, call, action, parsed).await,
     };
     let is_online = parsed.options.online.unwrap_or(parsed.settings.online);
-    let mut parsed = parsed.clone();
     if is_online {
         parsed.options.online = Some(true);
     }
-    let Some(readers) = Box::pin(Readers::of(node, name, &action, &parsed, is_online)).await? else {
-        return creation::run(node, call, action, &parsed).await;
+    let parsed = &*parsed;
+    let Some(readers) = Box::pin(Readers::of(node, name, &action, parsed, is_online)).await? else {
+        return creation::run(node, call, action, parsed).await;
     };
     let intention = Intention::store(node, &readers.cascade).await?;
     let outcome: Result<Reply> = async {
-        let reply = creation::run(node, call, action, &parsed).await?;
+        let reply = creation::run(node, call, action, parsed).await?;
         let warnings = steps::run(node, &readers.cascade, run_step).await?;
         Ok(reply.with_warnings(warnings).with_warnings(readers.left_outdated(node).await?))
     }

@@ -155,13 +155,14 @@ impl Scope<'_> {
 
     /// Returns the option `STATE` for a reader.
     fn state(self, reader: &Definition, parsed: &Parsed) -> Option<StatePolicy> {
-        match self {
-            // The default of the PostgreSQL port protects counted records. Such a query has none, and no rebuild.
-            Scope::All if !reader.is_view && reader.names_no_stream() => parsed.outline.options.state,
-            Scope::All => parsed.options.state,
+        let state = match self {
+            Scope::All if reader.takes_state_default() => parsed.options.state,
+            Scope::All => parsed.outline.options.state,
             Scope::Views => Some(StatePolicy::Rebuild),
             Scope::Widened(_) => None,
-        }
+        };
+        // A step has no default, and a node of release 0.9 may finish the stored cascade.
+        state.filter(|state| *state != StatePolicy::Warn)
     }
 
     async fn check(

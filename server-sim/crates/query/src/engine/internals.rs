@@ -32,7 +32,7 @@ pub struct Binding {
     pub newest_function: Option<(&'static str, Release)>,
     /// The ways in which it can differ from its `SELECT` over stored records.
     pub warnings: Vec<String>,
-    /// Its properties, if it is a view.
+    /// Its properties, most of which matter only for a view.
     pub traits: ViewTraits,
 }
 

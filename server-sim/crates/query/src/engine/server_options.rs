@@ -33,6 +33,8 @@ pub enum StatePolicy {
     /// The query starts again with the current plan, from the current rows of its tables and views and its position in
     /// its streams.
     Discard,
+    /// The statement only warns of a loss, as it does without the option and without a default.
+    Warn,
 }
 
 impl StatePolicy {
@@ -42,6 +44,7 @@ impl StatePolicy {
             StatePolicy::Keep => "KEEP",
             StatePolicy::Rebuild => "REBUILD",
             StatePolicy::Discard => "DISCARD",
+            StatePolicy::Warn => "WARN",
         }
     }
 }

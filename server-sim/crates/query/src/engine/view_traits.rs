@@ -13,6 +13,8 @@ pub struct ViewTraits {
     pub needs_tables: bool,
     /// Whether it joins each record of a stream with the rows that a table or a view has at that time.
     pub looks_up_rows: bool,
+    /// Whether this is a query whose results for a record never depend on earlier records of the streams that it names.
+    pub is_record_wise: bool,
     /// The prefix of the state entries for its current failures, if it tracks them.
     pub failures_prefix: Option<Vec<u8>>,
 }

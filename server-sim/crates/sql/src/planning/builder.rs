@@ -149,6 +149,18 @@ impl Builder<'_> {
         inputs: &[&Edge],
         clocks: Clocks,
     ) -> Result<Edge, SqlError> {
+        // The state for updating inputs follows from their current rows.
+        self.graph.stack.keeps_records |= !self.is_copy() && inputs.iter().any(|input| !input.is_updating);
+        self.add_record_wise(node, inputs, clocks)
+    }
+
+    /// Like [`Builder::add`], for an operator that keeps a record only until it has emitted its results.
+    pub(super) fn add_record_wise(
+        &mut self,
+        node: Box<dyn Node>,
+        inputs: &[&Edge],
+        clocks: Clocks,
+    ) -> Result<Edge, SqlError> {
         let operation = Operation { prefix: Some(self.take_slot()?), clocks, ..self.operation(node, inputs) };
         Ok(Edge { stage: self.push(Stage::Operation(operation))?, ..Edge::merged(inputs) })
     }

@@ -261,7 +261,11 @@ impl Builder<'_> {
             Some(_) => join::paged_node(plan)?,
             None => join::node(plan, self.graph.mode)?,
         };
-        let mut edge = Edge { is_updating, ..self.add(node, &edges, clocks)? };
+        let added = match bounds {
+            Some(_) => self.add(node, &edges, clocks)?,
+            None => self.add_record_wise(node, &edges, clocks)?,
+        };
+        let mut edge = Edge { is_updating, ..added };
         self.graph.schedule.needs_time_order = true;
         match (bounds, edges.map(|edge| edge.is_updating)) {
             (Some((low, high)), _) => {
@@ -336,7 +340,7 @@ impl Builder<'_> {
                 "the condition of a join with UNNEST must be TRUE: use WHERE to filter the elements",
             ));
         }
-        let stage = self.add(unnest::node(plan)?, &[input], Clocks::default())?.stage;
+        let stage = self.add_record_wise(unnest::node(plan)?, &[input], Clocks::default())?.stage;
         Ok(Edge { stage, ..input.clone() })
     }
 }

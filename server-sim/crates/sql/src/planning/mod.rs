@@ -110,6 +110,8 @@ pub(crate) fn bind(query: &Query, context: &Context) -> Result<Binding, SqlError
     let graph = build(blocks, context, Mode::Continuous);
     bound.warnings.extend(graph.iter().flat_map(|graph| graph.warnings.clone()));
     bound.traits = graph.as_ref().map(|graph| graph.stack.traits.clone()).unwrap_or_default();
+    bound.traits.is_record_wise =
+        graph.as_ref().is_ok_and(|graph| !graph.stack.keeps_records && !graph.schedule.has_changing_results);
     // A single operator runs without this graph.
     if is_pipeline {
         let graph = graph?;

@@ -17,6 +17,8 @@ pub(super) struct Stack {
     pub(super) copied_groups: Vec<usize>,
     /// Whether a copy evaluates `NOW()` or a random value once for each row.
     pub(super) copies_fixed_values: bool,
+    /// Whether an operator of the query itself keeps records, or values that it has computed from them.
+    pub(super) keeps_records: bool,
     tracks_all_failures: bool,
 }
 
@@ -27,6 +29,7 @@ impl Stack {
             let follows_arrival = grouping.is_some_and(|grouping| grouping.needs_time_order());
             let has_windows = grouping.is_some_and(|grouping| grouping.window.is_some());
             self.traits.copies_arrival_order |= is_copy && follows_arrival;
+            self.keeps_records |= has_windows && !is_copy;
             if follows_arrival || has_windows || has_ttl(block) || reads_origin(block) {
                 self.note_history(is_copy);
             }

@@ -136,7 +136,7 @@ impl Builder<'_> {
             true if self.has_old_rows(results) => materialize::stateless_changelog(column),
             is_updating => materialize::changelog(column, is_updating),
         };
-        self.add(node, &[results], Clocks::default())
+        self.add_record_wise(node, &[results], Clocks::default())
     }
 
     fn block(&mut self, mut block: Block, role: Role, limits: &[ColumnLimit]) -> Result<Edge, SqlError> {
@@ -261,7 +261,13 @@ impl Builder<'_> {
                     .collect::<Result<Vec<_>, _>>()?;
                 let node = Union::new(members.iter().map(|member| member.is_updating).collect());
                 self.graph.schedule.needs_time_order = true;
-                self.add(Box::new(node), &members.iter().collect::<Vec<_>>(), Clocks::default())
+                let inputs = Vec::from_iter(&members);
+                // Later operators cannot tell the records from the rows of an updating member.
+                if members.iter().any(|member| member.is_updating) {
+                    self.add(Box::new(node), &inputs, Clocks::default())
+                } else {
+                    self.add_record_wise(Box::new(node), &inputs, Clocks::default())
+                }
             }
         }
     }
@@ -284,7 +290,7 @@ impl Builder<'_> {
     fn constant_rows(&mut self, rows: Box<dyn Node>) -> Result<Edge, SqlError> {
         let clock = self.add_scan(SourceScan::default())?;
         let mode = self.graph.mode;
-        let edge = self.add(rows, &[&clock], Clocks::default())?;
+        let edge = self.add_record_wise(rows, &[&clock], Clocks::default())?;
         Ok(Edge { is_updating: mode == Mode::Continuous, is_view: true, ..edge })
     }
 

@@ -245,3 +245,21 @@ fn a_stored_view_keeps_the_first_plan_and_says_how_to_upgrade() {
     let plain = query("SELECT k, COUNT(*) FROM TUMBLE(s, at, INTERVAL 1 HOUR) WHERE at < NOW() GROUP BY k");
     assert_eq!(super::bind(&plain, &context(false)).unwrap().second_plan_feature, None);
 }
+
+#[test]
+fn a_query_is_record_wise_unless_it_keeps_something_of_its_records() {
+    for (select, is_record_wise) in [
+        ("SELECT k FROM (SELECT k FROM s WHERE v > 1) x", true),
+        ("SELECT k FROM s UNION ALL SELECT k FROM t", true),
+        ("SELECT e FROM s, UNNEST(s.list) AS u (e)", true),
+        ("SELECT s.k FROM s JOIN (VALUES (1)) AS one (k) ON s.k = one.k", true),
+        ("SELECT k, COUNT(*) AS n FROM s GROUP BY k", false),
+        ("SELECT LAG(v) OVER (PARTITION BY k) AS earlier FROM s", false),
+        ("SELECT s.k FROM s JOIN t ON s.k = t.k WITHIN (INTERVAL 1 MINUTE)", false),
+        ("SELECT x.n FROM s JOIN (SELECT k, SUM(v) AS n FROM t GROUP BY k) x ON s.k = x.k", false),
+    ] {
+        let query = parse(&format!("{select} EMIT CHANGES")).expect(select);
+        let traits = super::bind(&query, &context(false)).expect(select).traits;
+        assert_eq!(traits.is_record_wise, is_record_wise, "{select}");
+    }
+}

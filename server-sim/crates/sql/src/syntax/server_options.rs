@@ -17,8 +17,12 @@ const DIALECT: &str = "DIALECT";
 const DIALECTS: [(&str, Dialect); 2] = [("1", Dialect::FIRST), ("2", Dialect::STANDARD)];
 pub(crate) const HOLD_RECORDS: &str = "HOLD_RECORDS";
 pub(super) const BOOLEANS: [(&str, bool); 2] = [("TRUE", true), ("FALSE", false)];
-const POLICIES: [(&str, StatePolicy); 3] =
-    [("KEEP", StatePolicy::Keep), ("REBUILD", StatePolicy::Rebuild), ("DISCARD", StatePolicy::Discard)];
+const POLICIES: [(&str, StatePolicy); 4] = [
+    ("KEEP", StatePolicy::Keep),
+    ("REBUILD", StatePolicy::Rebuild),
+    ("DISCARD", StatePolicy::Discard),
+    ("WARN", StatePolicy::Warn),
+];
 
 /// An option, and the statements that accept it.
 pub(crate) struct ServerOption {
