@@ -73,6 +73,17 @@ impl NodeSlot {
     }
 }
 
+fn started_seats(nats: &Nats, logs: &Path, binaries: [&Path; 3]) -> Vec<NodeSlot> {
+    let mut seats = seats(nats, logs);
+    // The nodes wait for each other.
+    std::thread::scope(|scope| {
+        for (seat, binary) in seats.iter_mut().zip(binaries) {
+            scope.spawn(move || seat.start(binary));
+        }
+    });
+    seats
+}
+
 fn seats(nats: &Nats, logs: &Path) -> Vec<NodeSlot> {
     let ports: Vec<[Port; 2]> = (0..3).map(|_| [Port::keep(), Port::keep()]).collect();
     let seeds: Vec<String> = ports.iter().map(|[_, port]| format!("127.0.0.1:{}", port.number())).collect();

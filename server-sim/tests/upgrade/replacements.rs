@@ -3,7 +3,7 @@
 use crate::support::connect;
 use crate::upgrade::release::preceding_server;
 use crate::upgrade::stored_state::client_of;
-use crate::upgrade::{DEADLINE, seats};
+use crate::upgrade::{DEADLINE, started_seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{eventually, server_binary};
 use hstreamdb_proto::api::CommandQuery;
@@ -25,13 +25,7 @@ async fn a_change_with_the_default_of_state_waits_for_all_nodes_and_a_repetition
     let new = server_binary();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let logs = tempfile::tempdir().unwrap();
-    let mut seats = seats(&nats, logs.path());
-    // The nodes wait for each other.
-    std::thread::scope(|scope| {
-        for (seat, binary) in seats.iter_mut().zip([&new, &new, &old]) {
-            scope.spawn(|| seat.start(binary));
-        }
-    });
+    let mut seats = started_seats(&nats, logs.path(), [&new, &new, &old]);
     let port = seats[0].options.port;
     client_of(port).await.execute_query("CREATE STREAM s").await.unwrap();
     connect(seats[2].options.port)

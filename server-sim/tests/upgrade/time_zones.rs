@@ -2,7 +2,7 @@
 
 use crate::upgrade::release::{Feature, old_server_with, preceding_server};
 use crate::upgrade::stored_state::{client_of, start, view};
-use crate::upgrade::{DEADLINE, seats};
+use crate::upgrade::{DEADLINE, started_seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Store, eventually, server_binary};
 use hstreamdb::{Client, Offset};
@@ -106,13 +106,7 @@ async fn a_view_that_began_beside_a_node_with_other_rules_warns_until_it_is_rebu
     let new = server_binary();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     let logs = tempfile::tempdir().unwrap();
-    let mut seats = seats(&nats, logs.path());
-    // The nodes wait for each other.
-    std::thread::scope(|scope| {
-        for (seat, binary) in seats.iter_mut().zip([&new, &new, &old]) {
-            scope.spawn(|| seat.start(binary));
-        }
-    });
+    let mut seats = started_seats(&nats, logs.path(), [&new, &new, &old]);
     let client = client_of(seats[0].options.port).await;
     run(&client, "CREATE STREAM s (at TIMESTAMPTZ);").await;
     count_days(&client, "v", "s", "America/Vancouver").await;
