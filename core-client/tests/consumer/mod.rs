@@ -10,6 +10,7 @@ mod extension;
 mod failures;
 mod first_outcome;
 mod from_handlers;
+mod holds;
 mod interruptions;
 mod job_queues;
 mod leases;

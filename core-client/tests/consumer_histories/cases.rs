@@ -2,7 +2,7 @@
 
 use crate::consumer_histories::{
     history::Outcome,
-    plan::{Api, BatchLimits, Exit, LinkRate, Ordering, Plan, RecordPlan, Step, WorkerPlan, ms},
+    plan::{Api, BatchLimits, Exit, Incident, LinkRate, Ordering, Plan, RecordPlan, Step, WorkerPlan, ms},
     seeds,
 };
 use hstream_testkit::sample;
@@ -56,6 +56,12 @@ cases! {
     pause_starts_no_prefetched_job: pause_with_a_backlog(),
     call_that_outlasts_a_stop_keeps_its_key: ordered().with_deploy(ms(12_000), 25),
     call_that_outlasts_a_stop_is_no_dead_letter: shared().with_deploy(ms(12_000), 1),
+    held_key_leaves_room_for_one_handler: failing_key(1, Ordering::Shard),
+    held_key_leaves_room_for_the_handlers_of_shards: failing_key(4, Ordering::Shard),
+    held_key_leaves_room_for_the_handlers_of_keys: failing_key(4, Ordering::Key),
+    held_keys_that_fill_the_window_resume_after_an_outage: outage_with_holds(),
+    held_keys_move_without_a_later_record: join_during_holds(),
+    tries_of_held_keys_leave_a_share: slowly_failing_keys(),
 }
 
 fn by_shard(shards: u32) -> Plan {
@@ -200,6 +206,60 @@ fn forced_deploy() -> Plan {
     plan.subscription.max_deliveries = Some(3);
     plan.target = Some(ms(42_000));
     plan
+}
+
+/// The first record of a key fails beyond its hold. That key's backlog exceeds the window, and other keys follow.
+fn failing_key(concurrency: usize, ordering: Ordering) -> Plan {
+    let mut plan = by_shard(1);
+    plan.subscription.window = 40;
+    plan.add_records(148, |number| RecordPlan::new(if number < 100 { 0 } else { number }, ms(10)));
+    plan.records[0] = RecordPlan { failure: Outcome::Failed, failures: 12, ..plan.records[0] };
+    plan.append_backlog(148, 10);
+    plan.add_worker(ms(0), WorkerPlan::new(Api::RunRecords, concurrency, ordering));
+    plan.with_holds()
+}
+
+/// The last back-off that begins in the outage ends at most 5 s after it.
+fn outage_with_holds() -> Plan {
+    let mut plan = by_shard(4);
+    plan.subscription.window = 40;
+    plan.incident = Some(Incident::Outage { until: ms(7000) });
+    plan.add_records(300, |number| RecordPlan::new(number % 100, ms(10)));
+    plan.append_backlog(300, 300);
+    plan.add_worker(ms(0), WorkerPlan::new(Api::RunRecords, 8, Ordering::Key));
+    plan.target = Some(ms(13_000));
+    plan.with_holds()
+}
+
+/// A worker has nothing but held records when half of its shards move. The next records of their keys come later.
+fn join_during_holds() -> Plan {
+    let mut plan = by_shard(4);
+    plan.add_records(16, |key| RecordPlan {
+        failure: Outcome::Failed,
+        failures: 7,
+        ..RecordPlan::new(key, ms(10))
+    });
+    plan.add_records(16, |number| RecordPlan::new(number - 16, ms(10)));
+    plan.append_backlog(16, 16);
+    let worker = WorkerPlan::new(Api::RunRecords, 1, Ordering::Shard);
+    plan.add_worker(ms(0), worker);
+    plan.add_worker(ms(1000), worker);
+    plan.steps.push((ms(1200), Step::Append(16)));
+    plan.with_holds()
+}
+
+/// The tries of eight keys could occupy the only handler for their whole hold.
+fn slowly_failing_keys() -> Plan {
+    let mut plan = by_shard(1);
+    plan.add_records(8, |key| RecordPlan {
+        failure: Outcome::Failed,
+        failures: 5,
+        ..RecordPlan::new(key, ms(300))
+    });
+    plan.add_records(300, |key| RecordPlan::new(key, ms(20)));
+    plan.append_backlog(308, 308);
+    plan.add_worker(ms(0), WorkerPlan::new(Api::RunRecords, 1, Ordering::Shard));
+    plan.with_holds()
 }
 
 fn pause_with_a_backlog() -> Plan {

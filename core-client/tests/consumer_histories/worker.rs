@@ -4,14 +4,17 @@ use crate::consumer_histories::{
     history::{Event, History, Outcome, WorkerEvent},
     network::{Machine, Network},
     payload::number_of,
-    plan::{Api, Incident, Plan, RecordPlan, SUBSCRIPTION, WorkerPlan, ms},
+    plan::{Api, HOLD_LIMIT, Incident, Plan, RecordPlan, SUBSCRIPTION, WorkerPlan, ms},
     tap::Tap,
 };
 use futures::future::try_join_all;
 use hstreamdb::bindings::handlers::{
     Cancellation, cancellation, keep_call, with_lasting_calls, with_reported_calls,
 };
-use hstreamdb::{Acker, Consumer, ConsumerEvent, HandlerContext, ReceivedRecord, RecordId, Result};
+use hstreamdb::{
+    Acker, Consumer, ConsumerEvent, FailureAction, HandlerContext, ReceivedRecord, RecordId, Result,
+    RunOptions,
+};
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 use tokio::{
     task::JoinHandle,
@@ -31,6 +34,7 @@ struct Application {
     records: Vec<RecordPlan>,
     history: History,
     incident: Option<Incident>,
+    has_holds: bool,
     machine: Machine,
     /// Cancelled when a record has crashed the worker.
     killed: CancellationToken,
@@ -51,6 +55,7 @@ impl Worker {
             records: plan.records.clone(),
             history: history.clone(),
             incident: plan.incident,
+            has_holds: plan.has_holds,
             machine: machine.clone(),
             killed: CancellationToken::new(),
             stop: CancellationToken::new(),
@@ -126,7 +131,7 @@ impl Application {
     async fn attach(self: Arc<Self>, network: &Network, machine: &Machine) -> Result<Consumer> {
         let client = network.client(machine).connect().await?;
         let mut builder = client.consumer(SUBSCRIPTION).name(format!("w{}", self.number));
-        builder = builder.redeliver_on_lease_end(self.incident.is_some());
+        builder = builder.redeliver_on_lease_end(self.incident.is_some() || self.has_holds);
         if let Some(batches) = self.plan.prefetch_batches {
             builder = builder.prefetch_batches(batches);
         }
@@ -161,6 +166,7 @@ impl Application {
         };
         let (this, options) = (self.clone(), self.plan.options());
         let options = if self.plan.outlasts_time_limit() { with_reported_calls(options) } else { options };
+        let options = if self.has_holds { self.with_holds(options) } else { options };
         let is_deploy = matches!(self.incident, Some(Incident::Deploy { .. }));
         let options = if is_deploy { with_lasting_calls(options, true) } else { options };
         let running = async {
@@ -185,6 +191,15 @@ impl Application {
             result = running => result,
             result = stopping => result,
         }
+    }
+
+    fn with_holds(self: &Arc<Self>, options: RunOptions) -> RunOptions {
+        let this = self.clone();
+        options.hold_key(HOLD_LIMIT).report_failures(move |failure, action| {
+            if let FailureAction::Retry(delay) = action {
+                this.note(WorkerEvent::Held { id: failure.ids()[0], delay });
+            }
+        })
     }
 
     async fn pull(self: &Arc<Self>, consumer: &Consumer) -> Result<()> {

@@ -1,6 +1,7 @@
 //! The records that wait for the application, and the choice of the next ones.
 //!
-//! The oldest record goes first whose lane, a shard or a key, has no running handler.
+//! The oldest record goes first whose lane, a shard or a key, has no running handler. A held record occupies its key
+//! also if the order is by shard.
 
 use super::job_key::JobKey;
 use super::ranges::Ranges;
@@ -27,6 +28,20 @@ pub(super) enum Lane {
     /// Several shards, named by the first.
     Shards(u64),
     Key(u64),
+    /// In the order by shard, for a key that has a hold or has just had one.
+    ShardAndKey {
+        shard: u64,
+        key: u64,
+    },
+}
+
+impl Lane {
+    pub fn key(self) -> Option<u64> {
+        match self {
+            Lane::Key(key) | Lane::ShardAndKey { key, .. } => Some(key),
+            Lane::None | Lane::Shard(_) | Lane::Shards(_) => None,
+        }
+    }
 }
 
 /// The arrival number of a batch, and the position of a record in it.
@@ -83,7 +98,7 @@ pub(super) struct Buffer {
     oldest: BTreeMap<u64, u64>,
     /// Each shard that has a running handler, and the shard that names its lane.
     busy_shards: BTreeMap<u64, u64>,
-    /// The parked records of each key that has a running handler or a record in `unparked`.
+    /// The parked records of each key that has a running handler, a held record or a record in `unparked`.
     busy_keys: HashMap<u64, VecDeque<Place>>,
     /// Parked records whose turn has come.
     unparked: VecDeque<(u64, Place)>,
@@ -149,17 +164,24 @@ impl Buffer {
         has_any
     }
 
-    /// Finds the next records. With [`Order::Key`], it passes over busy keys only in batches that are decoded.
+    /// Finds the next records. It passes over busy keys only in batches that are decoded.
     pub fn peek(&mut self, order: Order) -> Option<Candidate> {
-        if let Some(&(key, (arrival, first))) = self.unparked.front() {
+        let is_free = |arrival: &u64| {
+            order != Order::Shard
+                || self.entries.get(arrival).is_none_or(|entry| !self.is_busy(entry.batch.shard_id()))
+        };
+        if let Some(&(key, (arrival, first))) =
+            self.unparked.iter().find(|(_, (arrival, _))| is_free(arrival))
+        {
             return Some(Candidate { arrival, first, parked_key: Some(key) });
         }
+        let reads_keys = order == Order::Key || (order == Order::Shard && !self.busy_keys.is_empty());
         loop {
             let (&arrival, _) =
                 self.oldest.iter().find(|(_, shard)| !self.busy_shards.contains_key(shard))?;
             let entry = self.entries.get(&arrival)?;
             let first = entry.scanned;
-            let key = (order == Order::Key).then(|| self.key_at(entry, first)).flatten();
+            let key = reads_keys.then(|| self.key_at(entry, first)).flatten();
             match key.and_then(|key| self.busy_keys.get_mut(&key)) {
                 Some(parked) => parked.push_back((arrival, first)),
                 None => return Some(Candidate { arrival, first, parked_key: None }),
@@ -195,6 +217,18 @@ impl Buffer {
         Some(self.hasher.hash_one(content.key_of(content.records().get(position as usize)?)))
     }
 
+    /// Returns the hash by which lanes know the key of a decoded record. `None` if the record has no key.
+    pub fn own_key(&self, batch: &ReceivedBatch, position: usize) -> Option<u64> {
+        let content = batch.content_if_decoded()?;
+        let key = content.key_of(content.records().get(position)?);
+        if key.is_empty() { None } else { Some(self.hasher.hash_one(key)) }
+    }
+
+    /// Returns whether a shard has a running handler.
+    pub fn is_busy(&self, shard: u64) -> bool {
+        self.busy_shards.contains_key(&shard)
+    }
+
     /// Returns the batch of a candidate, and when it was delivered.
     pub fn batch_of(&self, candidate: Candidate) -> Option<(&ReceivedBatch, Instant)> {
         self.entries.get(&candidate.arrival).map(|entry| (&entry.batch, entry.since))
@@ -213,13 +247,18 @@ impl Buffer {
         let count = if parked_key.is_some() { 1 } else { max.clamp(1, batch.len() - first as usize) as u32 };
         let lane = match order {
             Order::None => Lane::None,
-            Order::Shard => Lane::Shard(batch.shard_id()),
+            Order::Shard => match parked_key {
+                Some(key) => Lane::ShardAndKey { shard: batch.shard_id(), key },
+                None => Lane::Shard(batch.shard_id()),
+            },
             Order::Key => parked_key.or_else(|| self.key_at(entry, first)).map_or(Lane::None, Lane::Key),
         };
         match parked_key {
             Some(key) => {
-                self.unparked.pop_front();
-                if lane != Lane::Key(key) {
+                if let Some(index) = self.unparked.iter().position(|(_, place)| *place == (arrival, first)) {
+                    self.unparked.remove(index);
+                }
+                if lane.key() != Some(key) {
                     self.release(Lane::Key(key));
                 }
             }
@@ -278,7 +317,27 @@ impl Buffer {
             Lane::None => {}
             Lane::Shard(shard) | Lane::Shards(shard) => _ = self.busy_shards.insert(shard, shard),
             Lane::Key(key) => _ = self.busy_keys.entry(key).or_default(),
+            Lane::ShardAndKey { shard, key } => {
+                self.occupy(Lane::Shard(shard));
+                self.occupy(Lane::Key(key));
+            }
         }
+    }
+
+    /// Occupies a shard and one of its keys, for a job that may have either already.
+    pub fn occupy_both(&mut self, shard: u64, key: u64) -> Lane {
+        let lane = Lane::ShardAndKey { shard, key };
+        self.occupy(lane);
+        lane
+    }
+
+    /// Replaces the lane of a job by its key.
+    pub fn narrow_to_key(&mut self, lane: Lane, key: u64) -> Lane {
+        if let Lane::Shard(shard) | Lane::ShardAndKey { shard, .. } = lane {
+            self.release(Lane::Shard(shard));
+        }
+        self.occupy(Lane::Key(key));
+        Lane::Key(key)
     }
 
     /// Occupies the shards of a merged batch.
@@ -297,6 +356,10 @@ impl Buffer {
                 Some(next) => self.unparked.push_back((key, next)),
                 None => _ = self.busy_keys.remove(&key),
             },
+            Lane::ShardAndKey { shard, key } => {
+                self.release(Lane::Shard(shard));
+                self.release(Lane::Key(key));
+            }
         }
     }
 

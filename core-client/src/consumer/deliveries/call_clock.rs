@@ -17,6 +17,8 @@ pub(super) struct Handler {
     pub lane: Lane,
     /// Whether its next call waits for the end of a pause.
     pub is_paused: bool,
+    /// Whether its shard has gone to another consumer.
+    pub is_revoked: bool,
     pub clock: Clock,
 }
 
@@ -41,7 +43,8 @@ pub(super) enum Clock {
 
 impl Handler {
     pub fn new(signal: &Arc<CallSignal>, lane: Lane, now: Instant) -> Self {
-        Handler { signal: Arc::clone(signal), lane, is_paused: false, clock: Clock::Running { since: now } }
+        let clock = Clock::Running { since: now };
+        Handler { signal: Arc::clone(signal), lane, is_paused: false, is_revoked: false, clock }
     }
 
     pub fn is_overdue(&self) -> bool {

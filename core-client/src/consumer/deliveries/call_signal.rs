@@ -42,6 +42,8 @@ pub(in crate::consumer) struct CallLimits {
     pub max_extension: Duration,
     pub cancels_overdue: bool,
     pub call_timeout: Duration,
+    /// Zero if the run holds no failed record.
+    pub hold_key: Duration,
     pub max_overdue: Option<Duration>,
     pub max_overdue_handlers: Option<usize>,
     pub reruns_abandoned: bool,
@@ -74,6 +76,7 @@ impl Default for CallLimits {
             max_extension: Duration::from_secs(3600),
             cancels_overdue: true,
             call_timeout: Duration::ZERO,
+            hold_key: Duration::ZERO,
             max_overdue: None,
             max_overdue_handlers: None,
             reruns_abandoned: false,

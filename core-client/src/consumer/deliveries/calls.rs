@@ -111,10 +111,12 @@ impl Deliveries {
         let extends_deadlines = self.kind().extends_deadlines();
         let can_extend = self.can_extend();
         let has_strict_order = self.terms.is_some_and(|terms| terms.has_strict_order);
-        for job in self.started.handled.values_mut() {
+        for (key, job) in &mut self.started.handled {
             let Some(handler) = &mut job.handler else { continue };
-            let is_extended = extends_deadlines && !job.max_extension.is_zero();
-            let is_job_over = is_extended && !job.is_offered && now >= job.since + job.max_extension;
+            let is_held = self.holds.is_waiting(*key);
+            let is_extended = extends_deadlines && (is_held || !job.max_extension.is_zero());
+            let is_limited = is_extended && !is_held && !job.is_offered;
+            let is_job_over = is_limited && now >= job.since + job.max_extension;
             if is_job_over && handler.is_paused {
                 // No call is running, so the records return and the attempt does not fail.
                 handler.signal.lose();

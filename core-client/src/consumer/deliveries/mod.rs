@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! waiting (`buffer`) → offered → started (`started`) → settled (`pending_acks`)
+//!        │                │         ├→ held (`holds`) → started
 //!        │                │         └→ delayed or rejected (`released`)
 //!        └────────────────┴→ dropped with their session, or returned to the server
 //! ```
@@ -17,6 +18,7 @@ mod crashing;
 mod credit;
 mod failure_cost;
 mod gathering;
+mod holds;
 mod identity;
 mod job_key;
 mod lasting;
@@ -48,6 +50,7 @@ pub(super) use buffer::Order;
 pub use call_signal::Cancellation;
 pub(super) use call_signal::{CallLimits, CallSignal, Limit, RunSignals};
 pub(super) use calls::Begin;
+pub(super) use holds::Prospect;
 pub(super) use identity::Identity;
 pub(super) use job_key::JobKey;
 pub(super) use notices::Notice;
@@ -107,6 +110,7 @@ pub(super) struct Deliveries {
     started: StartedRecords,
     occupied: occupied::Occupied,
     unended: unended::UnendedCalls,
+    holds: holds::Holds,
     pub pending_acks: PendingAcks,
     released: ReleasedRecords,
     reports: Reports,
@@ -170,6 +174,7 @@ impl Deliveries {
             started: StartedRecords::default(),
             occupied: occupied::Occupied::default(),
             unended: unended::UnendedCalls::default(),
+            holds: holds::Holds::default(),
             pending_acks: PendingAcks::new(MAX_PENDING_ACK_RANGES),
             released: ReleasedRecords::default(),
             reports: Reports::default(),
@@ -266,6 +271,7 @@ impl Deliveries {
         self.is_closed = true;
         self.sample_workload(Instant::now());
         self.return_offer();
+        self.return_held();
         self.wakes.all_takers = true;
         if self.has_ended {
             self.buffer.remove(None);
@@ -277,6 +283,7 @@ impl Deliveries {
         if !std::mem::replace(&mut self.has_ended, true) && !self.is_closed {
             self.error = Some(error);
         }
+        self.return_held();
         self.wakes.all_takers = true;
         if self.is_closed {
             self.buffer.remove(None);
@@ -309,6 +316,7 @@ impl Deliveries {
             self.buffer.release(handler.lane);
             self.wakes.all_takers |= self.buffer.resume(key);
             self.vacate_call(key);
+            self.holds.remove(key);
         }
         self.waits.retire(key, &mut self.wakes);
     }

@@ -247,6 +247,9 @@ impl Deliveries {
                     return Err(refusal);
                 }
                 self.wakes.session |= before == 0 || self.has_enough_acks();
+                if let Some(handler) = &job.handler {
+                    self.holds.note_success(handler.lane);
+                }
             }
             Ending::Leave if !job.is_reported => {
                 self.report(Kind::Plain(Directive::Started), job.open.runs(), None)

@@ -181,6 +181,7 @@ impl Deliveries {
             job.open.clear();
             job.handler.iter().for_each(|handler| handler.signal.lose());
         }
+        self.return_lost_held();
         for (key, job) in self.started.remove_pulled(|_| true) {
             self.retire(key, &job);
         }
@@ -256,7 +257,12 @@ impl Deliveries {
                     (arrival.delivery_count, arrival.is_counted) = (Some(count), true)
                 }
                 Directive::Receipt(number) => self.confirm(number, now),
-                Directive::Revoked => ids.iter().for_each(|id| self.revoke(id.shard_id, now)),
+                Directive::Revoked => {
+                    for id in ids {
+                        self.revoke_held(id.shard_id);
+                        self.revoke(id.shard_id, now);
+                    }
+                }
                 _ => {}
             }
         }

@@ -90,6 +90,11 @@ impl ReleasedRecords {
                 .any(|ids| ids.first().is_some_and(has_released))
     }
 
+    /// Whether a delivery of the record was nacked, rejected or postponed.
+    pub fn contains(&self, id: &RecordId) -> bool {
+        self.records.contains_key(id)
+    }
+
     /// Whether `delivery`, or else the latest delivery of the record, may be acknowledged.
     pub fn may_ack(&self, id: &RecordId, delivery: Option<DeliveryId>) -> bool {
         let number = number_for(id, delivery);

@@ -34,6 +34,8 @@ pub(in crate::consumer) struct Taken {
     pub positions: Range<usize>,
     /// If set, they may start only after [`Deliveries::begin`].
     pub receipt: Option<Receipt>,
+    /// The number of their next call. It is above 1 for a held record.
+    pub tries: u32,
 }
 
 impl Taken {
@@ -285,7 +287,15 @@ impl Deliveries {
         self.waits.order = order;
         let taken = loop {
             let has_lapsed = self.has_lapsed(now);
-            let Some(candidate) = self.buffer.peek(order).filter(|_| !has_lapsed) else {
+            let candidate = self.buffer.peek(order).filter(|_| !has_lapsed);
+            if !self.holds.is_empty()
+                && !has_lapsed
+                && let Some((_, signal)) = handler
+                && let Some(take) = self.offer_held(signal, candidate.is_some(), now)
+            {
+                break take;
+            }
+            let Some(candidate) = candidate else {
                 break self.starve(demand.map_or(1, |demand| demand.concurrency), now);
             };
             if let Some(taken) = self.offer_candidate(candidate, handler, max, now) {
@@ -376,7 +386,7 @@ impl Deliveries {
             };
         }
         let is_last = batch.warning() == Some(Directive::LastAttempt);
-        if let Some((_, signal)) = handler.filter(|_| is_last && !self.started.handled.is_empty()) {
+        if let Some((_, signal)) = handler.filter(|_| is_last && self.has_calls()) {
             let until = now + self.handler_isolation_limit(batch, &signal.run.limits);
             let waiting = Isolation { key: None, until, asked_at: None };
             if now < self.waits.isolation.get_or_insert(waiting).until {
@@ -384,7 +394,14 @@ impl Deliveries {
                 return Some(Take::Wait);
             }
         }
-        let (batch, positions, lane) = self.buffer.take(candidate, max, order)?;
+        let (batch, positions, mut lane) = self.buffer.take(candidate, max, order)?;
+        // A success allows its key another hold, so the lane must name the key.
+        if self.holds.has_expired_keys()
+            && let Lane::Shard(shard) = lane
+            && let Some(key) = self.buffer.own_key(&batch, positions.start)
+        {
+            lane = self.buffer.occupy_both(shard, key);
+        }
         if batch.delivery_number() == 0 {
             batch.set_delivery_number(self.released.deliver(batch.ids()));
         }
@@ -433,7 +450,7 @@ impl Deliveries {
             self.buffer.release(lane);
             return None;
         };
-        let mut taken = Taken { key, batch, positions, receipt: None };
+        let mut taken = Taken { key, batch, positions, receipt: None, tries: 1 };
         let mut job = self.job_of(&taken, handler, lane, now);
         self.waits.isolation = None;
         self.retry_sizes.suspects_record |= warning.is_some();
@@ -442,7 +459,7 @@ impl Deliveries {
             .take_if(|lone| lone.ended.is_some_and(|receipt| self.reports.has_received(receipt, now)));
         if warning.is_some() || self.waits.lone_attempt.is_some() {
             let is_alone = warning == Some(Directive::LastAttempt)
-                && if handler.is_some() { self.started.handled.is_empty() } else { !self.waits.collects };
+                && if handler.is_some() { !self.has_calls() } else { !self.waits.collects };
             if is_alone {
                 // An application that collects pulled records must still be able to acknowledge them in time.
                 let limit = match handler {
@@ -497,7 +514,12 @@ impl Deliveries {
         }
     }
 
-    fn note_taken(&mut self, now: Instant) {
+    /// Whether a handler has a job that does not just wait for its next try.
+    fn has_calls(&self) -> bool {
+        self.started.handled.len() > self.holds.waiting()
+    }
+
+    pub(super) fn note_taken(&mut self, now: Instant) {
         self.waits.reach = 1;
         self.notices.untaken_since = None;
         if self.waits.callers == 0 {

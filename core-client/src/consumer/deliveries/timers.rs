@@ -33,6 +33,7 @@ impl Deliveries {
 
     pub fn tick(&mut self, now: Instant) {
         self.signal_if_lapsed(now);
+        self.check_holds(now);
         self.report_starts();
         self.check_calls(now);
         self.note_lasting_calls(now);
@@ -128,6 +129,7 @@ impl Deliveries {
         if self.is_fenced() || self.loses_started_with_lease() || self.ack_timeout.is_some_and(has_run_out) {
             let running = self.started.handled.values().filter(|job| !job.is_offered);
             running.filter_map(|job| job.handler.as_ref()).for_each(|handler| handler.signal.lose());
+            self.return_lost_held();
         }
     }
 }

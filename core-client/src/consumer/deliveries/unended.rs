@@ -184,7 +184,8 @@ impl Deliveries {
 
     /// Returns the number of jobs that occupy a worker.
     pub fn busy_handlers(&self) -> usize {
-        self.started.handled.len().saturating_sub(self.unended.detached.len() + self.unended.deferred)
+        let without_worker = self.unended.detached.len() + self.unended.deferred + self.holds.waiting();
+        self.started.handled.len().saturating_sub(without_worker)
     }
 
     /// Returns the number of calls that run without a worker.

@@ -28,6 +28,11 @@ pub(super) struct WorkloadMeter {
 }
 
 impl Deliveries {
+    /// Returns the number of lanes that a call or a held record occupies.
+    fn busy_lanes(&self) -> usize {
+        self.busy_handlers() + self.holds.waiting()
+    }
+
     fn activity(&self) -> Activity {
         let is_asking = self.waits.callers > 0 && self.waits.starved_since.is_some();
         let has_idle_handler = is_asking && self.busy_handlers() < self.waits.handlers;
@@ -37,7 +42,7 @@ impl Deliveries {
             Activity::Paused
         } else if has_idle_handler && self.buffer.records() == 0 {
             Activity::Idle
-        } else if has_idle_handler && self.waits.order != Order::None && self.busy_handlers() > 0 {
+        } else if has_idle_handler && self.waits.order != Order::None && self.busy_lanes() > 0 {
             Activity::Ordered
         } else if self.is_filling() {
             Activity::Filling
@@ -70,6 +75,8 @@ impl Deliveries {
         }
         let lanes = match self.waits.order {
             Order::None => None,
+            // The records behind a held one wait for their key, and must not crowd out the rest of their shard.
+            Order::Shard if !self.holds.is_empty() && !self.is_closed => Some(Lanes::Keys),
             Order::Shard => Some(Lanes::Shards),
             Order::Key => Some(Lanes::Keys),
         };
@@ -83,7 +90,7 @@ impl Deliveries {
             activity,
             overdue_calls: self.overdue_calls() as u64,
             backlog,
-            busy_lanes: backlog.map_or(0, |_| self.busy_handlers() as u64),
+            busy_lanes: backlog.map_or(0, |_| self.busy_lanes() as u64),
             call_records: self.waits.call_records,
             failure_cost: self.workload.failure_cost.ratio(),
             has_skipped: self.workload.skipped_until > Some(now),

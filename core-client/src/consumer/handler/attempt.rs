@@ -6,7 +6,7 @@ use super::failure::{Failure, FailureAction, FailureReason};
 use super::options::RunOptions;
 use super::scope::HandlerScope;
 use super::warnings::{self, Usage};
-use crate::consumer::deliveries::{Begin, CallSignal, DeliveryId, Ending, Limit, Taken, Verdict};
+use crate::consumer::deliveries::{Begin, CallSignal, DeliveryId, Ending, Limit, Prospect, Taken, Verdict};
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, Result};
 use crate::record::{PayloadKind, ReceivedBatch, ReceivedRecord, RecordId};
@@ -32,6 +32,8 @@ pub(super) enum Outcome {
     Stop(Error),
     /// Appends decide the outcome of the call with this number.
     Deferred(Deferral, u32),
+    /// The record keeps its place in its key, and the job no longer belongs to this worker.
+    Held,
 }
 
 /// The result of one call.
@@ -123,7 +125,9 @@ impl Job<'_> {
         F: Future<Output = Result<(), E>> + Send,
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
-        let mut tries = 1_u32;
+        let mut tries = self.taken.tries;
+        // A held record has used up its retries.
+        let has_retries = tries == 1;
         let mut backoff = None;
         let mut last_failure = None;
         let mut has_begun = match is_queued {
@@ -140,7 +144,8 @@ impl Job<'_> {
                 Called::Deferred(appends) => return Outcome::Deferred(appends, tries),
                 Called::Declined => {}
                 Called::Failed(mut failure) => {
-                    let next_delay = || backoff.get_or_insert_with(|| self.options.backoff()).next();
+                    let delays = backoff.get_or_insert_with(|| self.options.backoff());
+                    let next_delay = || if has_retries { delays.next() } else { None };
                     if let Some(outcome) = Box::pin(self.fail(&mut failure, next_delay)).await {
                         return outcome;
                     }
@@ -271,10 +276,21 @@ impl Job<'_> {
             return Outcome::End(Ending::Return);
         };
         if !self.is_out_of_time() {
-            return Outcome::End(Ending::Leave);
+            return Outcome::End(self.ending_without_retry());
         }
         let mut failure = last.out_of_time(self.shared, &self.options.limits);
         self.fail(&mut failure, || None).await.unwrap_or(Outcome::End(Ending::Leave))
+    }
+
+    /// Returns the ending of a failed job whose retry a stop prevents. Its key stays in order only if it returns.
+    fn ending_without_retry(&self) -> Ending {
+        let keeps_place = !self.signal.is_kept() && matches!(self.prospect(), Prospect::Held(_));
+        if keeps_place { Ending::Return } else { Ending::Leave }
+    }
+
+    fn prospect(&self) -> Prospect {
+        let Taken { key, batch, positions, .. } = self.taken;
+        self.shared.with(|deliveries| deliveries.prospect(*key, batch, positions.start, Instant::now()))
     }
 
     fn is_out_of_time(&self) -> bool {
@@ -329,6 +345,7 @@ impl Job<'_> {
         self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
         self.report(failure, action);
         Some(match action {
+            FailureAction::Retry(delay) if failure.is_held => self.hold(failure, delay).await,
             FailureAction::Retry(delay) => return self.wait_for_retry(failure, delay).await,
             FailureAction::Acknowledge => Outcome::End(Ending::Acknowledge),
             FailureAction::Stop => Outcome::Stop(failure.final_error()),
@@ -338,15 +355,15 @@ impl Job<'_> {
         })
     }
 
-    fn decide(&self, failure: &Failure, next_delay: impl FnOnce() -> Option<Duration>) -> FailureAction {
+    fn decide(&self, failure: &mut Failure, next_delay: impl FnOnce() -> Option<Duration>) -> FailureAction {
         use FailureReason::{Error, Panic, Timeout};
         let may_retry = self.failed_append.is_none() && (failure.reason != Timeout || !self.is_out_of_time());
         let mut action = self.options.on_failure.as_ref().map_or(FailureAction::Default, |decide| {
-            catch_unwind(AssertUnwindSafe(|| decide(failure))).unwrap_or(FailureAction::Stop)
+            catch_unwind(AssertUnwindSafe(|| decide(&*failure))).unwrap_or(FailureAction::Stop)
         });
         if action == FailureAction::Default {
-            let delay =
-                (may_retry && matches!(failure.reason, Error | Panic | Timeout)).then(next_delay).flatten();
+            let may_pass = may_retry && matches!(failure.reason, Error | Panic | Timeout);
+            let delay = if may_pass { next_delay().or_else(|| self.choose_hold(failure)) } else { None };
             action = delay.map_or_else(|| self.final_action(failure), FailureAction::Retry);
         }
         if matches!(action, FailureAction::Retry(_)) && !may_retry {
@@ -354,6 +371,36 @@ impl Job<'_> {
         } else {
             action
         }
+    }
+
+    /// Decides whether a record with no retry left keeps its place. If so, returns the delay of its next try.
+    fn choose_hold(&self, failure: &mut Failure) -> Option<Duration> {
+        match self.prospect() {
+            Prospect::Held(time_left) => {
+                failure.is_held = true;
+                return Some(self.options.hold_delay(failure.tries).min(time_left));
+            }
+            Prospect::Unheld => return None,
+            Prospect::Expired => failure.log_expired_hold(self.options.limits.hold_key),
+            Prospect::KeyExpired => {}
+        }
+        self.shared.with(|deliveries| deliveries.expire_key(self.taken, Instant::now()));
+        None
+    }
+
+    /// Leaves the job to any worker after `delay`. An overdue call must end first.
+    async fn hold(&self, failure: &Failure, delay: Duration) -> Outcome {
+        if self.signal.is_kept()
+            && let Some(outcome) = self.wait_for_retry(failure, Duration::ZERO).await
+        {
+            let is_ending = self.shared.handlers.stopping.is_cancelled() || self.signal.run.is_ending();
+            if !is_ending && !self.signal.is_lost() {
+                failure.log_lost_place("has a call that runs on after its time limit,");
+            }
+            return outcome;
+        }
+        self.shared.with(|deliveries| deliveries.hold(self.taken, failure.tries, delay, Instant::now()));
+        Outcome::Held
     }
 
     fn final_action(&self, failure: &Failure) -> FailureAction {
@@ -397,7 +444,7 @@ impl Job<'_> {
         };
         match (self.signal.is_lost(), is_ending) {
             (true, _) => Some(Outcome::End(Ending::Return)),
-            (false, true) => Some(Outcome::End(Ending::Leave)),
+            (false, true) => Some(Outcome::End(self.ending_without_retry())),
             // The worker cannot wait for a call that may never end, so the server schedules the retry.
             (false, false) => self.signal.is_kept().then(|| self.release(failure, false, None)),
         }

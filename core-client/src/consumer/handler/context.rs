@@ -160,7 +160,8 @@ impl HandlerContext {
         })
     }
 
-    /// Returns the number of this call within its delivery, starting at 1. Only `retries` raise it.
+    /// Returns the number of this call within its delivery, starting at 1. Only `retries` and
+    /// [holds](crate::RunOptions::hold_key) raise it.
     ///
     /// Redeliveries by the server are not counted; see [`delivery_count`](Self::delivery_count).
     pub fn tries(&self) -> u32 {

@@ -4,15 +4,17 @@
 //! only the exceptions: a later begin with [`queue_call`], and a later end with [`keep_call`].
 
 use super::context::HandlerContext;
-use super::failure::{FailureAction, FailureReason, timeout_text};
+use super::failure::{FailureAction, FailureReason, HOLDING, timeout_text};
 use super::options::RunOptions;
 use super::scope::HandlerScope;
-use crate::consumer::deliveries::{Begin, DeliveryId, JobKey, Limit};
+use crate::client::Client;
+use crate::consumer::deliveries::{Begin, DeliveryId, JobKey, Limit, Prospect};
 use crate::consumer::shared::Deadlines;
 use crate::consumer::{Consumer, ConsumerBuilder};
 use crate::error::{Error, ErrorKind};
 use crate::record::RecordId;
 use crate::runtime::{CancelToken, spawn_on};
+use hstreamdb_proto::edition::Scope;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -166,6 +168,13 @@ pub fn nacks_by_default(consumer: &Consumer) -> bool {
     is_job_queue(consumer) || defaults.is_ok_and(|options| options.on_error == FailureAction::Nack(None))
 }
 
+/// Returns whether a record handler with these options, and the defaults of `client`, holds the key of a failed record.
+/// A binding must then leave a failure to [`FailureAction::Default`] instead of nacking it.
+pub fn holds_keys(client: &Client, options: &RunOptions) -> bool {
+    let defaults: Vec<_> = client.cluster.settings().defaults(Scope::Handler).collect();
+    options.clone().with_defaults(&defaults).is_ok_and(|options| options.holds_keys(true))
+}
+
 /// Returns the delay that the consumer's `nack_backoff_ms` gives after this many deliveries, unless the option is 0.
 pub fn nack_delay(consumer: &Consumer, delivery_count: u32) -> Option<Duration> {
     consumer.0.shared.settings.nack_delay(delivery_count)
@@ -180,17 +189,20 @@ pub fn next_step(context: &HandlerContext, reason: FailureReason, chosen: Failur
     {
         return None;
     }
-    let (terms, times) = consumer.upgrade()?.with(|deliveries| {
+    let (terms, times, prospect) = consumer.upgrade()?.with(|deliveries| {
         let is_open = context.ids().iter().any(|id| deliveries.may_ack(id, DeliveryId::of(batch)));
         Some((
             deliveries.terms().filter(|_| is_open)?,
             deliveries.retry_times(batch, context.positions.clone()),
+            deliveries.prospect(context.job, batch, context.positions.start, Instant::now()),
         ))
     })?;
-    let is_retried =
-        context.has_retry && reason != FailureReason::Invalid && signal.exceeded() != Some(Limit::Job);
+    let may_pass = reason != FailureReason::Invalid && signal.exceeded() != Some(Limit::Job);
+    let is_retried = may_pass && context.has_retry;
+    let is_held = may_pass && context.failed_append.is_none() && matches!(prospect, Prospect::Held(_));
     Some(match chosen {
         FailureAction::Default if is_retried => "retrying".to_owned(),
+        FailureAction::Default if is_held => format!("retrying{HOLDING}"),
         _ => {
             let action = chosen.or(context.on_error.apply(reason, context.ids().len(), terms).0);
             action.consequence(times, context.on_error.stops_to_catch_up())

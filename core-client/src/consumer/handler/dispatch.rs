@@ -268,6 +268,7 @@ impl<H> Drop for Dispatcher<H> {
             while let Some(job) = self.queued.pop() {
                 deliveries.finish_or_leave(job.taken.key, Ending::Return);
             }
+            deliveries.return_held_of(&self.signals);
         });
     }
 }
@@ -345,6 +346,7 @@ impl<H> Worker<H> {
                 self.deferred.push(DeferredJob { taken, signal, appends, tries });
                 None
             }
+            Outcome::Held => None,
         };
     }
 

@@ -26,6 +26,7 @@ use crate::record::{ReceivedBatch, ReceivedRecord};
 use attempt::Work;
 use std::error::Error as StdError;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The result of a handler in which `?` accepts any error.
 ///
@@ -248,7 +249,13 @@ impl Consumer {
                 .error(ErrorKind::FailedPrecondition, "run consumer")
                 .with_message("its batches go to a sink; start it without one"));
         }
-        let options = options.with_defaults(&shared.settings.handler_defaults)?;
+        let mut options = options.with_defaults(&shared.settings.handler_defaults)?;
+        if options.has_unused_hold(W::IS_SINGLE) {
+            warnings::check(shared, warnings::Usage::UnusedHold);
+        }
+        if !options.holds_keys(W::IS_SINGLE) {
+            options.limits.hold_key = Duration::ZERO;
+        }
         if options.on_error == FailureAction::Reject || options.on_unreadable == FailureAction::Reject {
             shared.check_reject()?;
         }

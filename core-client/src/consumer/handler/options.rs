@@ -18,6 +18,9 @@ use std::time::Duration;
 /// A callback that chooses the action for each failed attempt.
 pub type OnFailure = Arc<dyn Fn(&Failure) -> FailureAction + Send + Sync>;
 
+/// The shortest back-off of a held record, whose tries are not limited in number.
+const MIN_HOLD_DELAY: Duration = Duration::from_millis(50);
+
 type ReportFailure = Arc<dyn Fn(&Failure, FailureAction) + Send + Sync>;
 
 /// Runs the workers of a run instead of the Tokio runtime.
@@ -85,6 +88,7 @@ pub struct RunOptions {
     pub(super) retries: u32,
     pub(super) retry_base: Duration,
     pub(super) retry_max: Duration,
+    is_hold_set: bool,
     pub(super) on_error: FailureAction,
     /// Whether the application has chosen `on_error`.
     pub(super) is_on_error_set: bool,
@@ -114,6 +118,7 @@ impl Default for RunOptions {
             retries: 0,
             retry_base: Duration::from_millis(100),
             retry_max: Duration::from_secs(5),
+            is_hold_set: false,
             on_error: FailureAction::Skip,
             is_on_error_set: false,
             on_unreadable: FailureAction::Acknowledge,
@@ -158,6 +163,7 @@ impl RunOptions {
             "retries" => self.retries = setting.integer()?,
             "retry_base_ms" => self.retry_base = setting.millis()?,
             "retry_max_ms" => self.retry_max = setting.millis()?,
+            "hold_key_ms" => self = self.hold_key(setting.millis()?),
             "on_error" => self = self.on_error(action(setting)?),
             "on_unreadable" => self = self.on_unreadable(action(setting)?),
             "expect" => {
@@ -245,6 +251,40 @@ impl RunOptions {
         self
     }
 
+    /// Sets how long a failed record keeps its place in its key, instead of being nacked. Default: two minutes with
+    /// edition 2028, otherwise zero.
+    ///
+    /// Meanwhile it is retried with the [back-off](Self::retry_pauses), within the same attempt. Later records of its
+    /// key wait, and the handlers continue with other keys. After that time it is nacked, and they overtake it.
+    ///
+    /// This needs an ordered [record handler](crate::Consumer::run_records_with) whose [`on_error`](Self::on_error) is
+    /// `Nack(None)`, on a subscription that is neither shared nor strict.
+    pub fn hold_key(mut self, limit: Duration) -> Self {
+        self.limits.hold_key = limit.min(MAX_WAIT);
+        self.is_hold_set = true;
+        self
+    }
+
+    /// Returns whether the options let a failed record keep its place in its key.
+    pub(super) fn holds_keys(&self, is_single: bool) -> bool {
+        let nacks = self.last_action(FailureReason::Error) == FailureAction::Nack(None);
+        is_single && self.ordered && nacks && !self.limits.hold_key.is_zero()
+    }
+
+    /// Returns whether the application has asked for holds that its other choices rule out.
+    pub(super) fn has_unused_hold(&self, is_single: bool) -> bool {
+        self.is_hold_set && !self.limits.hold_key.is_zero() && !self.holds_keys(is_single)
+    }
+
+    /// Returns the back-off of a held record after its call number `tries`. It continues that of the retries.
+    pub(super) fn hold_delay(&self, tries: u32) -> Duration {
+        let policy = RetryPolicy { max_attempts: u32::MAX, base: self.retry_base, max: self.retry_max };
+        // More doublings exceed any maximum.
+        let doublings = tries.saturating_sub(1).min(u64::BITS);
+        let delay = policy.backoff(rand::random::<f64>).nth(doublings as usize);
+        delay.unwrap_or(self.retry_max).max(MIN_HOLD_DELAY)
+    }
+
     /// Sets the action for a handler that fails or panics with no retry left, and for a record of an
     /// unexpected kind. Default: [`FailureAction::Nack`] with an edition, otherwise [`FailureAction::Skip`].
     /// `Retry` retries indefinitely.
@@ -298,6 +338,9 @@ impl RunOptions {
         }
         if !self.is_order_by_set {
             self.order_by = defaults.order_by;
+        }
+        if !self.is_hold_set {
+            self.limits.hold_key = defaults.limits.hold_key;
         }
         Ok(self)
     }

@@ -39,6 +39,8 @@ pub enum Usage {
     LimitsWithRecords,
     /// An unordered run has `order_by`.
     OrderByWithoutOrder,
+    /// A run has `hold_key_ms`, but is unordered, takes batches or does not nack.
+    UnusedHold,
 }
 
 /// Logs the warning for `usage`, if the subscription calls for one.
@@ -108,6 +110,9 @@ fn warning(usage: Usage, terms: SessionTerms) -> Option<&'static str> {
         Usage::ExpectWithBatches => "{expect} has no effect: it needs a handler for single records",
         Usage::LimitsWithRecords => "batch limits have no effect: they need a handler for batches",
         Usage::OrderByWithoutOrder => "{order_by} has no effect, because {ordered} is false",
+        Usage::UnusedHold => {
+            "{hold_key_ms} has no effect: it needs an ordered handler for single records, with {on_error} set to nack"
+        }
         _ => return None,
     })
 }

@@ -304,6 +304,21 @@ impl ReceivedBatch {
         }))
     }
 
+    /// Returns a batch of one decoded record that does not keep this batch in memory.
+    pub(crate) fn copy_of(&self, position: usize) -> Option<Self> {
+        let id = *self.0.ids.get(position)?;
+        let content = self.content_if_decoded()?.copy_of(position)?;
+        Some(ReceivedBatch(Arc::new(Inner {
+            ids: vec![id],
+            delivery_number: AtomicU64::new(self.delivery_number()),
+            publish_time_ms: self.publish_time_ms_at(position),
+            encoded_bytes: content.size(),
+            watch: self.watch().cloned(),
+            content: OnceLock::from(Ok(content)),
+            ..self.derive()
+        })))
+    }
+
     /// Returns the details of this batch without its records.
     fn derive(&self) -> Inner {
         Inner {

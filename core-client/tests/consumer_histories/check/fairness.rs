@@ -80,6 +80,8 @@ fn excess_of_retries(timeline: &Timeline<'_>, worker: usize, waits: &[&Wait<'_>]
             BTreeSet::from_iter(running.map(|wait| wait.run.call)).len() >= plan.concurrency;
         match waiting.map(|wait| wait.since).min().unwrap_or(NEVER) {
             NEVER => excess = Duration::ZERO,
+            // A held record is older than those that wait, so only its failed tries are in their way.
+            _ if matches!(previous.outcome, Outcome::Held(_)) && !run.has_failed => {}
             since if since <= previous.end && is_last_handler && previous.outcome != Outcome::Dropped => {
                 excess += time(run)
             }

@@ -1,7 +1,8 @@
 //! Rule 10: a worker keeps to its `concurrency` and its order, also while the server limits a hot shard or key.
 //!
 //! A lane is a shard or a key, whichever the worker orders by. It runs one call at a time, apart from overdue ones.
-//! Between faults, its first deliveries start in order, unless workers share it or strict order holds some back.
+//! Between faults, its first deliveries start in order, unless workers share it, or strict order or a failed record
+//! holds some back.
 //! When a worker stops, the next owner of a shard waits for its busy lanes. For pulls, those are whole shards.
 
 use super::{
@@ -35,7 +36,7 @@ pub fn check(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec<Violat
             violated("a lane runs twice at once", format!("while it runs r{}", other.record));
         }
         let may_reorder = (subscription.shared && workers.len() > 1)
-            || (subscription.strict_order && worker.ordering == Ordering::Shard);
+            || ((subscription.strict_order || timeline.plan.has_holds) && worker.ordering == Ordering::Shard);
         if wait.previous.is_none()
             && !may_reorder
             && let Some(later) = before.find(|other| {

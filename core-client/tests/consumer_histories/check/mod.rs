@@ -54,7 +54,7 @@ impl fmt::Display for Rule {
         f.write_str(match self {
             Rule::Completion => "rule 0, the round completes",
             Rule::Settlement => "rule 1, every record is settled",
-            Rule::Order => "rule 2, strict order",
+            Rule::Order => "rule 2, a key stays in order",
             Rule::Outcomes => "rule 3, outcomes are kept",
             Rule::Exclusion => "rule 4, no double or skipped run",
             Rule::Idleness => "rule 5, no idle handler",

@@ -6,14 +6,24 @@
 //!
 //! Order is judged by starts. A trimmed record may start late, because a consumer may have buffered it. So may a
 //! record of a session that predates a seek.
+//!
+//! With holds, no later record of a key starts from a failure until that record has an outcome or the limit has passed.
+//! That is also so across a stop or a move of its shard, but not across a fault. The hold does end then. Rule 5 checks
+//! that no handler idles beside another key's record meanwhile.
 
 use super::{
-    LEASE, Rule, Violation,
+    LEASE, RECOVERY, Rule, Violation,
     timeline::{NEVER, Period, Run, Timeline},
 };
-use crate::consumer_histories::{history::Outcome, plan::Api};
+use crate::consumer_histories::{
+    history::Outcome,
+    plan::{Api, HOLD_LIMIT, ms},
+};
 
 pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
+    if timeline.plan.has_holds {
+        check_holds(timeline, found);
+    }
     if !timeline.plan.subscription.strict_order {
         return;
     }
@@ -51,6 +61,68 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
             found.push(Violation::of_start(Rule::Order, "a key ends on an old record", last, reason));
         }
     }
+}
+
+fn check_holds(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
+    let faults = timeline.disruptions();
+    for (index, failed) in timeline.runs.iter().enumerate().filter(|(_, run)| run.has_failed) {
+        let key = timeline.records[failed.record].key;
+        let is_of_key = |run: &&Run| timeline.records[run.record].key == key;
+        let before = Vec::from_iter(timeline.runs[..index].iter().filter(is_of_key));
+        if !begins_hold(timeline, failed, &before) {
+            continue;
+        }
+        let limit = failed.end + HOLD_LIMIT;
+        let is_calm =
+            |run: &&Run| !faults.iter().any(|fault| fault.0 <= run.end && failed.start <= fault.1 + RECOVERY);
+        let is_over = |run: &Run| !run.has_failed && run.outcome != Outcome::Dropped;
+        for run in timeline.runs[index + 1..].iter().filter(is_of_key).take_while(is_calm) {
+            if run.record != failed.record {
+                let is_later = timeline.precedes(failed.record, run.record);
+                if is_later && run.start < limit && !outlasts_handover(timeline, failed.record, run) {
+                    let reason = format!("although r{} has failed at {:.3?}", failed.record, failed.end);
+                    found.push(Violation::of_start(
+                        Rule::Order,
+                        "a record overtakes a held one",
+                        run,
+                        reason,
+                    ));
+                    break;
+                }
+            } else if is_over(run) || run.overdue != NEVER {
+                break;
+            } else if run.start >= limit {
+                // The time starts again when the record moves.
+                let has_moved =
+                    timeline.reassignments().any(|at| failed.start <= at + LEASE && at <= run.end);
+                if matches!(run.outcome, Outcome::Held(_)) && !has_moved {
+                    let reason = format!("and holds it again, although it has failed at {:.3?}", failed.end);
+                    found.push(Violation::of_start(Rule::Order, "a hold outlasts its limit", run, reason));
+                }
+                break;
+            }
+        }
+    }
+}
+
+/// Returns whether a failed run must keep its place, given the earlier runs of its key.
+fn begins_hold(timeline: &Timeline<'_>, failed: &Run, before: &[&Run]) -> bool {
+    let is_first = !before.iter().any(|run| run.record == failed.record);
+    let is_overtaken = before.iter().any(|run| timeline.precedes(failed.record, run.record));
+    // After a hold has expired, the failures of its key are nacked until one of its records succeeds.
+    let of_worker = before.iter().rev().filter(|run| run.worker == failed.worker);
+    let mut since_success = of_worker.take_while(|run| run.outcome != Outcome::Acked);
+    let has_expired = since_success.any(|run| run.has_failed && run.outcome == Outcome::Nacked(None));
+    is_first && !is_overtaken && !has_expired && failed.overdue == NEVER
+}
+
+/// Returns whether a call of `record` ran on for so long after a worker had joined that its shard moved without it.
+fn outlasts_handover(timeline: &Timeline<'_>, record: usize, later: &Run) -> bool {
+    let mut moves = timeline.reassignments().filter(|at| *at <= later.start);
+    moves.any(|at| {
+        let mut staying = timeline.runs_of(record).filter(|run| timeline.workers[run.worker].left != at);
+        staying.any(|run| run.start <= at + timeline.transit && run.end > at + ms(750))
+    })
 }
 
 /// Returns whether `holder` should have kept `run` from starting.

@@ -53,6 +53,8 @@ pub struct Run {
     pub end: Duration,
     /// A failure under `on_error` = `nack` appears as a nack.
     pub outcome: Outcome,
+    /// Whether the handler returned an error, whatever the consumer made of it.
+    pub has_failed: bool,
 }
 
 pub struct Seek {
@@ -220,6 +222,7 @@ impl<'a> Timeline<'a> {
                     overdue: NEVER,
                     end,
                     outcome,
+                    has_failed: false,
                 });
             }
             WorkerEvent::Overdue { call } => {
@@ -229,6 +232,17 @@ impl<'a> Timeline<'a> {
                 let is_nack = outcome == Outcome::Failed && self.plan.workers[number].nack_on_error;
                 let run = self.runs.iter_mut().rfind(|run| (run.record, run.call) == (record, call)).unwrap();
                 (run.end, run.outcome) = (at, if is_nack { Outcome::Nacked(None) } else { outcome });
+                run.has_failed = outcome == Outcome::Failed;
+            }
+            WorkerEvent::Held { id, delay } => {
+                // The first call can fail before its append has returned.
+                let is_record = |run: &Run| self.records.get(run.record).is_none_or(|record| record.id == id);
+                let run =
+                    self.runs.iter_mut().rfind(|run| run.worker == number && run.end == at && is_record(run));
+                // Otherwise the consumer has cancelled the call, and does not hold a record whose call runs on.
+                if let Some(run) = run.filter(|run| run.has_failed || run.outcome == Outcome::Dropped) {
+                    run.outcome = Outcome::Held(delay);
+                }
             }
             _ => {}
         }
@@ -236,6 +250,11 @@ impl<'a> Timeline<'a> {
 
     pub fn runs_of(&self, record: usize) -> impl DoubleEndedIterator<Item = &Run> {
         self.runs_by_record[record].iter().map(|index| &self.runs[*index])
+    }
+
+    /// Returns whether a record has kept its place after a run that began before `at`.
+    pub fn was_held(&self, record: usize, at: Duration) -> bool {
+        self.runs_of(record).any(|run| run.start < at && matches!(run.outcome, Outcome::Held(_)))
     }
 
     /// Returns the runs of a record that a crash of their worker has ended before `at`.

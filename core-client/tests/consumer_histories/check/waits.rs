@@ -48,6 +48,7 @@ pub fn of<'a>(timeline: &'a Timeline<'_>) -> Vec<Wait<'a>> {
         let of_key = &mut last_runs[record.key];
         let holders =
             if timeline.plan.subscription.strict_order { 0..=usize::MAX } else { run.record..=run.record };
+        let held = of_key.values().filter(|(other, _)| timeline.was_held(other.record, run.start));
         let eligible = of_key
             .range(holders)
             .map(
@@ -61,6 +62,7 @@ pub fn of<'a>(timeline: &'a Timeline<'_>) -> Vec<Wait<'a>> {
                     .filter(|other| timeline.holds_through_stop(other, run))
                     .map(|other| other.end),
             )
+            .chain(held.map(|(other, _)| other.end))
             .fold(record.due.1, Duration::max);
         let previous =
             of_key.insert(run.record, (run, released(timeline, run))).map(|(previous, _)| previous);
@@ -91,6 +93,11 @@ pub fn barred_time(run: &Run, at: Duration) -> Duration {
 /// Returns when a run no longer holds back its record or its key.
 pub fn released(timeline: &Timeline<'_>, run: &Run) -> Duration {
     let subscription = &timeline.plan.subscription;
+    if let Outcome::Held(delay) = run.outcome
+        && !waits_for_timeout(timeline, run)
+    {
+        return run.end + delay;
+    }
     let backoff = subscription.backoff.map_or(Duration::ZERO, |(_, max)| max.mul_f64(1.25));
     let delay = if let Outcome::Nacked(Some(delay)) | Outcome::Postponed(delay) = run.outcome {
         delay

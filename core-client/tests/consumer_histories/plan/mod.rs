@@ -2,10 +2,12 @@
 
 mod faults;
 mod focus;
+mod hold;
 mod incident;
 mod schedule;
 mod workload;
 
+pub use hold::HOLD_LIMIT;
 pub use incident::Incident;
 pub use schedule::DISTANT;
 
@@ -22,6 +24,8 @@ pub const SUBSCRIPTION: &str = "work";
 pub const FIRST_WORKLOAD_SEED: u64 = 10_000;
 /// Each of these seeds has an [`Incident`].
 pub const INCIDENT_SEEDS: Range<u64> = 50_000..60_000;
+/// With these seeds, failed records keep their place in their key.
+pub const HOLD_SEEDS: Range<u64> = 60_000..70_000;
 /// From here on, the plans repeat with scheduled records.
 pub const FIRST_SCHEDULE_SEED: u64 = 100_000;
 
@@ -45,6 +49,8 @@ pub struct Plan {
     /// The longest time from the first worker's connection to the end of the last run.
     pub target: Option<Duration>,
     pub incident: Option<Incident>,
+    /// Whether the workers hold the key of a failed record for [`HOLD_LIMIT`].
+    pub has_holds: bool,
     pub shards: u32,
     pub keys: usize,
     pub subscription: SubscriptionPlan,
@@ -280,6 +286,7 @@ impl Plan {
     pub fn new(seed: u64) -> Plan {
         match seed {
             _ if INCIDENT_SEEDS.contains(&seed) => incident::plan(seed),
+            _ if HOLD_SEEDS.contains(&seed) => hold::plan(seed),
             ..FIRST_WORKLOAD_SEED => Plan::with_faults(seed),
             FIRST_WORKLOAD_SEED..FIRST_SCHEDULE_SEED => workload::plan(seed),
             _ => schedule::plan(seed),
@@ -299,6 +306,7 @@ impl Plan {
             is_observed: true,
             target: None,
             incident: None,
+            has_holds: false,
             shards: 1,
             keys: 1,
             subscription: SubscriptionPlan {

@@ -112,7 +112,7 @@ fn failing_records(plan: &mut Plan, worker: &mut WorkerPlan, random: &mut StdRng
     }
 }
 
-fn disturb(plan: &mut Plan, worker: WorkerPlan, random: &mut StdRng) {
+pub(super) fn disturb(plan: &mut Plan, worker: WorkerPlan, random: &mut StdRng) {
     let pause = ms(random.random_range(200..5000));
     match random.random_range(0..9) {
         0 | 1 => {

@@ -5,7 +5,7 @@
 
 use super::State;
 use crate::subscription::ConsumerId;
-use crate::subscription::ack_window::Change;
+use crate::subscription::ack_window::{Change, Load};
 use crate::subscription::record_state::Stage;
 use hstream_store::ShardId;
 use hstreamdb_proto::workload::Activity;
@@ -36,7 +36,7 @@ impl State {
         for id in shards.into_iter().filter(|_| !self.queue.shared).collect::<Vec<_>>() {
             let foreign = self.is_held_by_others(id);
             let owner = self.owner(id);
-            self.recall(id, |holder| Some(holder) != owner);
+            self.recall_from_former_owners(id, owner);
             if self.stops.holds_keys_of(id) {
                 self.announce_overtaking(id);
             }
@@ -59,8 +59,23 @@ impl State {
 
     /// Asks the selected consumers with a lease to return their unstarted records of a shard.
     pub(super) fn recall(&self, id: ShardId, selects: impl Fn(ConsumerId) -> bool) {
+        self.recall_loads(id, |holder, load| load.sent > 0 && selects(holder));
+    }
+
+    /// Recalls the records of a shard that has moved. A consumer with only started ones is told too: a failed record
+    /// may wait there for its next try, and the new owner would overtake it.
+    fn recall_from_former_owners(&self, id: ShardId, owner: Option<ConsumerId>) {
+        let may_hold_keys = |holder| {
+            !self.queue.strict_order && self.consumers.get(&holder).is_some_and(|held| !held.is_stopping())
+        };
+        self.recall_loads(id, |holder, load| {
+            Some(holder) != owner && (load.sent > 0 || (load.started > 0 && may_hold_keys(holder)))
+        });
+    }
+
+    fn recall_loads(&self, id: ShardId, selects: impl Fn(ConsumerId, Load) -> bool) {
         let loads = self.shards.get(&id).into_iter().flat_map(|shard| shard.window.loads());
-        for (holder, _) in loads.filter(|(holder, load)| load.sent > 0 && selects(*holder)) {
+        for (holder, _) in loads.filter(|(holder, load)| selects(*holder, *load)) {
             if let Some(consumer) =
                 self.consumers.get(&holder).filter(|consumer| consumer.settings.kind.returns_revoked())
             {
