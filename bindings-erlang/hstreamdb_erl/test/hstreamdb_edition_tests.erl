@@ -16,6 +16,7 @@ edition_test_() ->
         {"a plain map keeps its Elixir values on every way back", fun elixir_values/1},
         {"a client appends one record, and all forms name their options", fun appended/1},
         {"a reader's records are folded and enumerated with its codec", fun folded/1},
+        {"a record whose call has crashed keeps its place in its key", fun held/1},
         {"calls by name wait for the setup, which is retried", fun set_up/1}
     ]).
 
@@ -33,6 +34,22 @@ executed(Url) ->
     ?assertEqual({ok, [#{id => 1}]}, hstreamdb:select_all(Client, "SELECT * FROM stock", #{codec => #{id => integer}})),
     Refused = hstreamdb:execute(Client, Update, #{id => 1}, #{codec => #{due => integer}}),
     ?assertMatch({error, #{kind := codec, may_have_been_applied := true}}, Refused),
+    finish(Queue).
+
+held(Url) ->
+    Queue = hstreamdb_queue:new(Url, #{edition => 2028}, #{}),
+    ok = hstreamdb_queue:append(Queue, [<<"paid">>, <<"shipped">>]),
+    Test = self(),
+    Calls = counters:new(1, []),
+    Handle = fun(#{payload := Payload}) ->
+        Test ! {called, Payload},
+        ok = counters:add(Calls, 1, 1),
+        counters:get(Calls, 1) > 1 orelse error(database_down),
+        ok
+    end,
+    Process = hstreamdb_queue:start(Queue, #{}, Handle),
+    ?assertEqual([<<"paid">>, <<"paid">>, <<"shipped">>], [await(called) || _ <- lists:seq(1, 3)]),
+    ok = gen_server:stop(Process),
     finish(Queue).
 
 timed_out(Url) ->
