@@ -72,8 +72,10 @@ impl Consumer {
 
 /// Begins the drain. Returns false if it has already begun.
 fn begin(shared: &ConsumerShared, timeout: Duration) -> bool {
-    let is_first = shared.drain.set(Deadlines::after(timeout.min(MAX_WAIT))).is_ok();
-    shared.handlers.request_stop();
+    let deadlines = Deadlines::after(timeout.min(MAX_WAIT));
+    let is_first = shared.drain.set(deadlines).is_ok();
+    // A later drain does not shorten the first.
+    shared.handlers.request_stop(shared.drain.get().unwrap_or(&deadlines).handlers);
     shared.end_delivery();
     is_first
 }

@@ -1,9 +1,14 @@
 //! Tracks running handlers, so that a stop can wait for them.
 
+use super::idle_probe::sleep_until;
 use crate::runtime::CancelToken;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
+
+/// The longest time between the last signal of a stop and its deadline for handlers.
+const MAX_NOTICE: Duration = Duration::from_secs(2);
 
 /// Counts the work that [`Consumer::run`](super::Consumer::run) has in progress.
 #[derive(Debug)]
@@ -21,6 +26,8 @@ pub(super) struct HandlerTracker {
     stop_requested: AtomicBool,
     /// Cancelled when the consumer is asked to stop.
     pub stopping: CancelToken,
+    /// The time at which the calls that a stop lets finish are signalled.
+    last_signal_at: watch::Sender<Option<Instant>>,
     /// Cancelled when the consumer stops waiting for handlers.
     pub given_up: CancelToken,
 }
@@ -34,16 +41,44 @@ impl Default for HandlerTracker {
             unfinished: AtomicU64::new(0),
             stop_requested: AtomicBool::new(false),
             stopping: CancelToken::new(),
+            last_signal_at: watch::Sender::new(None),
             given_up: CancelToken::new(),
         }
     }
 }
 
 impl HandlerTracker {
-    /// Prevents new handlers from starting, and signals the running ones.
-    pub fn request_stop(&self) {
+    /// Prevents new handlers from starting, and gives the running ones until `deadline`.
+    pub fn request_stop(&self, deadline: Instant) {
         self.stop_requested.store(true, Ordering::Release);
+        self.begin_stopping(deadline);
+    }
+
+    /// Tells the runs that their handlers must end by `deadline`.
+    pub fn begin_stopping(&self, deadline: Instant) {
+        self.note_deadline(deadline);
         self.stopping.cancel();
+    }
+
+    /// Leaves the last quarter of the time until `deadline`, at most two seconds, for calls to give up. The earliest
+    /// time of all stops applies.
+    pub fn note_deadline(&self, deadline: Instant) {
+        let remaining = deadline.saturating_duration_since(Instant::now());
+        let signal_at = deadline - (remaining / 4).min(MAX_NOTICE);
+        self.last_signal_at
+            .send_modify(|noted| *noted = Some(noted.map_or(signal_at, |earlier| earlier.min(signal_at))));
+    }
+
+    /// Resolves shortly before the deadline of a stop.
+    pub async fn deadline_approaches(&self) {
+        let mut changes = self.last_signal_at.subscribe();
+        loop {
+            let signal_at = *changes.borrow_and_update();
+            tokio::select! {
+                () = sleep_until(signal_at) => return,
+                _ = changes.changed() => {}
+            }
+        }
     }
 
     pub fn is_stop_requested(&self) -> bool {
@@ -131,7 +166,6 @@ impl Drop for WorkGuard {
 mod tests {
     use super::*;
     use futures::FutureExt as _;
-    use std::time::Duration;
 
     #[tokio::test(start_paused = true)]
     async fn settle_waits_for_handlers_until_its_deadline() {

@@ -330,7 +330,7 @@ impl ConsumerShared {
 
     /// Asks the session to stop; the earliest deadline of all requests applies. No handler starts after this.
     pub fn request_stop(&self, deadlines: Deadlines) {
-        self.handlers.request_stop();
+        self.handlers.request_stop(deadlines.handlers);
         self.end_delivery();
         self.control.send_if_modified(|control| match *control {
             Control::Stop(earlier) if earlier.session <= deadlines.session => false,

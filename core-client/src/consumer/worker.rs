@@ -407,7 +407,8 @@ impl Drop for Finish {
             );
             (unsent_acks, deliveries.error())
         });
-        self.shared.handlers.stopping.cancel();
+        // No outcome can be sent any more, so running calls have nothing to finish for.
+        self.shared.handlers.begin_stopping(Instant::now());
         self.shared.show_pending(0);
         let unfinished_handlers = self
             .shared

@@ -289,7 +289,8 @@ static TABLE: &[OptionSpec] = &[
     spec(Handler, "max_overdue_handlers", integer(0, 100_000), "handlers", "", "Number of handlers that may still run after their time limit without counting towards concurrency. Default: as many as concurrency, and 1000 more without a call timeout."),
     spec(Handler, "rerun_abandoned", Bool, "", "false", "Run a redelivered record although an abandoned handler of this consumer still has it. false: postpone it until that handler ends."),
     spec(Handler, "until_caught_up", Bool, "", "false", "End the run when the subscription has no lag: every record that is due is acknowledged or dead-lettered. Except on a job queue, on_error then defaults to stop. Requires server support."),
-    spec(Handler, "stop_grace_ms", integer(0, MAX_MS), "milliseconds", "0", "How long running handlers may continue after a stop has begun, before they are signalled to give up. It does not extend the timeout of the stop."),
+    spec(Handler, "stop_grace_ms", integer(0, MAX_MS), "milliseconds", "0", "How long running handlers may continue after a stop has begun, before they are signalled to give up. It does not extend the timeout of the stop. If it is given, stop_lets_jobs_finish does not apply."),
+    spec(Handler, "stop_lets_jobs_finish", Bool, "", "false", "On a job queue, a stop signals the running handlers only for the last quarter of their time, at most 2 s, instead of at once."),
     spec(Handler, "stop_waits_for_calls", Bool, "", "false", "Let a stop or a close wait beyond its timeout for calls that cannot be ended: threads in Python, and promises in Node.js. They keep their records until they end or reach their own time limit."),
     spec(Handler, "stop_timeout_ms", integer(0, MAX_MS), "milliseconds", "30000", "Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended."),
 

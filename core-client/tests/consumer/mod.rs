@@ -22,6 +22,7 @@ mod queue;
 mod scheduling;
 mod sharing;
 mod shutdown;
+mod stop_signal;
 
 use crate::node_under_test::{TestNode, connect_to, soon};
 use hstream_testkit::{Fault, RpcProxy, eventually, simulated_test};

@@ -81,7 +81,7 @@ const COMPATIBILITY: Names = &[
     (Subscription, &["redeliver_on_disconnect"]),
     (Producer, &["allow_duplicates", "flush_at_exit"]),
     (Consumer, &["subscription_span_names", "redeliver_on_lease_end"]),
-    (Handler, &["expect", "on_unreadable", "stop_waits_for_calls"]),
+    (Handler, &["expect", "on_unreadable", "stop_lets_jobs_finish", "stop_waits_for_calls"]),
     (Reader, &["reader_id"]),
 ];
 

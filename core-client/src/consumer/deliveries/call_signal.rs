@@ -157,6 +157,8 @@ const LOST: u16 = 1 << 4;
 const CALL_DUE: u16 = 1 << 5;
 const JOB_DUE: u16 = 1 << 6;
 const TIMED_OUT: u16 = 1 << 7;
+/// The binding can end the code of this call, although it cannot end all calls of the run.
+const ENDABLE: u16 = 1 << 8;
 
 fn is_running(state: u16) -> bool {
     state & QUEUED == 0 && !has_ended(state)
@@ -222,6 +224,15 @@ impl CallSignal {
         self.set(RESOLVED, true)
     }
 
+    pub fn set_endable(&self) {
+        self.set(ENDABLE, true);
+    }
+
+    /// Whether the call keeps its records beyond the timeout of a stop; see [`CallLimits::outlasts_stop`].
+    pub fn outlasts_stop(&self, is_leased: bool) -> bool {
+        !self.has(ENDABLE) && self.run.limits.outlasts_stop(is_leased)
+    }
+
     pub fn is_queued(&self) -> bool {
         self.has(QUEUED)
     }
@@ -248,7 +259,7 @@ impl CallSignal {
 
     /// Returns a value that changes with each signal.
     pub fn fired(&self) -> u16 {
-        self.state.load(Ordering::Acquire) & !(QUEUED | RESOLVED | KEPT)
+        self.state.load(Ordering::Acquire) & !(QUEUED | RESOLVED | KEPT | ENDABLE)
     }
 
     /// Returns the limit that the timer has found exceeded.

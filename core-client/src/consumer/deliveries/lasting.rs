@@ -12,7 +12,7 @@ impl Deliveries {
             let handler = job
                 .handler
                 .as_ref()
-                .filter(|handler| handler.signal.run.limits.outlasts_stop(self.loses_started_with_lease()))?;
+                .filter(|handler| handler.signal.outlasts_stop(self.loses_started_with_lease()))?;
             let run = &handler.signal.run;
             let is_running = !job.is_offered && handler.signal.is_running() && !handler.is_overdue();
             let keeps_job = has_records && !job.has_expired(self.pulled_timeout(), now);

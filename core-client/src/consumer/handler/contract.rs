@@ -42,6 +42,11 @@ pub fn with_lasting_calls(mut options: RunOptions, blocks_run: bool) -> RunOptio
     options
 }
 
+/// Exempts one call from [`with_lasting_calls`], because the binding can end its code.
+pub fn mark_endable(context: &HandlerContext) {
+    context.scope.signal.set_endable();
+}
+
 /// Makes `end` end the run without stopping the consumer. No further call begins, and the running ones are cancelled.
 /// The run returns when they have ended, and acknowledges those that succeed.
 pub fn with_run_end(mut options: RunOptions, end: CancelToken) -> RunOptions {
@@ -150,6 +155,13 @@ pub fn leave_at_exit(consumers: &[Consumer], timeout: Duration) {
     }
     drop(leaving);
     let _ = all_left.recv_timeout(timeout);
+}
+
+/// Announces that the process exits after `timeout`, even if the stop that follows has a longer one. Only the signal of
+/// `stop_lets_jobs_finish` depends on it.
+pub fn expect_exit(consumer: &Consumer, timeout: Duration) {
+    let deadlines = Deadlines::after(timeout.min(crate::consumer::MAX_WAIT));
+    consumer.0.shared.handlers.note_deadline(deadlines.handlers);
 }
 
 /// Warns once if a usage does not suit the consumer's subscription. A run does this itself.

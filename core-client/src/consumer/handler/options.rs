@@ -100,6 +100,9 @@ pub struct RunOptions {
     pub(super) expect: Option<PayloadKind>,
     pub(super) stop_timeout: Duration,
     pub(super) stop_grace: Duration,
+    is_stop_grace_set: bool,
+    stop_lets_jobs_finish: bool,
+    is_jobs_finish_set: bool,
     is_stop_wait_set: bool,
     pub(super) until_caught_up: bool,
     pub(super) end_request: Option<CancelToken>,
@@ -129,6 +132,9 @@ impl Default for RunOptions {
             expect: None,
             stop_timeout: Duration::from_secs(30),
             stop_grace: Duration::ZERO,
+            is_stop_grace_set: false,
+            stop_lets_jobs_finish: false,
+            is_jobs_finish_set: false,
             is_stop_wait_set: false,
             until_caught_up: false,
             end_request: None,
@@ -180,7 +186,8 @@ impl RunOptions {
             "max_overdue_handlers" => self.limits.max_overdue_handlers = Some(setting.integer()?),
             "rerun_abandoned" => self.limits.reruns_abandoned = setting.bool()?,
             "until_caught_up" => self.until_caught_up = setting.bool()?,
-            "stop_grace_ms" => self.stop_grace = setting.millis()?,
+            "stop_grace_ms" => self = self.stop_grace(setting.millis()?),
+            "stop_lets_jobs_finish" => self = self.stop_lets_jobs_finish(setting.bool()?),
             "stop_waits_for_calls" => {
                 (self.limits.stop_waits_for_calls, self.is_stop_wait_set) = (setting.bool()?, true)
             }
@@ -333,6 +340,9 @@ impl RunOptions {
         if !self.is_on_unreadable_set {
             self.on_unreadable = defaults.on_unreadable;
         }
+        if !self.is_jobs_finish_set {
+            self.stop_lets_jobs_finish = defaults.stop_lets_jobs_finish;
+        }
         if !self.is_stop_wait_set {
             self.limits.stop_waits_for_calls = defaults.limits.stop_waits_for_calls;
         }
@@ -390,10 +400,26 @@ impl RunOptions {
     }
 
     /// Sets how long running handlers may continue after a stop has begun, before they are
-    /// [signalled](crate::HandlerContext::stopping). It does not extend the timeout of the stop. Default: zero.
+    /// [signalled](crate::HandlerContext::stopping). It does not extend the timeout of the stop. Default: zero, unless
+    /// [`stop_lets_jobs_finish`](Self::stop_lets_jobs_finish) applies.
     pub fn stop_grace(mut self, grace: Duration) -> Self {
         self.stop_grace = grace.min(MAX_WAIT);
+        self.is_stop_grace_set = true;
         self
+    }
+
+    /// Sets whether a stop on a job queue [signals](crate::HandlerContext::stopping) the running calls only for the
+    /// last quarter of their time, at most two seconds. A given [`stop_grace`](Self::stop_grace) applies instead.
+    /// Default: true with edition 2028, otherwise false.
+    pub fn stop_lets_jobs_finish(mut self, lets_finish: bool) -> Self {
+        self.stop_lets_jobs_finish = lets_finish;
+        self.is_jobs_finish_set = true;
+        self
+    }
+
+    /// Whether the grace period of a stop follows its timeout on a job queue.
+    pub(super) fn lets_jobs_finish(&self) -> bool {
+        self.stop_lets_jobs_finish && !self.is_stop_grace_set
     }
 
     /// Restricts `run_records_with` to one payload kind; a record of another kind is a failure. By default
@@ -513,6 +539,7 @@ impl fmt::Debug for RunOptions {
             .field("report_failures", &self.report_failures.is_some())
             .field("limits", &self.limits)
             .field("stop_grace", &self.stop_grace)
+            .field("stop_lets_jobs_finish", &self.stop_lets_jobs_finish)
             .field("until_caught_up", &self.until_caught_up)
             .field("expect", &self.expect)
             .field("stop_timeout", &self.stop_timeout)

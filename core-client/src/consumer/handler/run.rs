@@ -56,8 +56,11 @@ where
     E: Into<Box<dyn StdError + Send + Sync>> + Send + 'static,
 {
     options.usages(W::IS_SINGLE).for_each(|usage| warnings::check(shared, usage));
-    let stopping =
-        if options.stop_grace.is_zero() { shared.handlers.stopping.child() } else { CancelToken::new() };
+    let terms = shared.with(|deliveries| deliveries.terms());
+    // The subscription is unknown before the first session.
+    let may_be_queue = terms.is_none_or(|terms| terms.is_job_queue);
+    let has_grace = !options.stop_grace.is_zero() || (may_be_queue && options.lets_jobs_finish());
+    let stopping = if has_grace { CancelToken::new() } else { shared.handlers.stopping.child() };
     let signals =
         RunSignals::new(&shared.subscription, options.limits, stopping, options.end_request.clone());
     let (endings, mut inbox) = mpsc::unbounded_channel();
@@ -65,7 +68,7 @@ where
     let guard = RunGuard { shared, signals, tasks };
     let mut watch = pin!(async {
         tokio::join!(
-            signal_stop(shared, &guard.signals, options.stop_grace),
+            signal_stop(shared, &guard.signals, &options),
             warn_of_stalls(shared, &options, W::IS_SINGLE)
         )
     });
@@ -80,8 +83,8 @@ where
             reason = inbox.recv() => {
                 // The channel closes with the last task.
                 let Some(reason) = reason else { break };
-                shared.handlers.stopping.cancel();
-                until.get_or_insert(Instant::now() + options.stop_timeout);
+                let deadline = *until.get_or_insert(Instant::now() + options.stop_timeout);
+                shared.handlers.begin_stopping(deadline);
                 // Keep the first reason.
                 end.get_or_insert(reason);
             }
@@ -100,10 +103,14 @@ where
 }
 
 /// Cancels the running calls after the grace period of a stop, or at once if the binding ends the run.
-async fn signal_stop(shared: &ConsumerShared, signals: &RunSignals, grace: Duration) {
+async fn signal_stop(shared: &ConsumerShared, signals: &RunSignals, options: &RunOptions) {
     let grace_ended = async {
         shared.handlers.stopping.cancelled().await;
-        tokio::time::sleep(grace).await;
+        if options.lets_jobs_finish() && shared.with(|deliveries| deliveries.is_job_queue()) {
+            shared.handlers.deadline_approaches().await;
+        } else {
+            tokio::time::sleep(options.stop_grace).await;
+        }
     };
     tokio::select! {
         biased;
