@@ -3,12 +3,12 @@
 use crate::node_under_test::{TestNode, client_builder};
 use futures::{FutureExt as _, future::join_all};
 use hstream_testkit::simulated_test;
-use hstreamdb::{Client, ErrorKind, Record, Result};
+use hstreamdb::{Client, ErrorKind, OptionValue, Record, Result};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Returns a stopped node, the shard of its stream, and a client that has this option.
-async fn stopped(option: &str, value: bool) -> (TestNode, u64, Client) {
+async fn stopped(option: &str, value: impl Into<OptionValue>) -> (TestNode, u64, Client) {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let builder = client_builder().url(format!("hstream://{}", node.address()));
@@ -31,9 +31,15 @@ async fn open_all(client: &Client, shard: u64) -> Vec<(Result<(), ErrorKind>, u6
 }
 
 #[simulated_test]
-async fn opening_outlasts_a_restart_only_with_the_option() {
-    for (retries, expected) in [(true, Ok(())), (false, Err(ErrorKind::Unavailable))] {
-        let (mut node, shard, client) = stopped("retry_open", retries).await;
+async fn opening_outlasts_a_restart_only_with_the_option_or_edition_2028() {
+    let failed = Err(ErrorKind::Unavailable);
+    for (option, value, expected) in [
+        ("retry_open", "true", Ok(())),
+        ("retry_open", "false", failed),
+        ("edition", "2028", Ok(())),
+        ("edition", "2027", failed),
+    ] {
+        let (mut node, shard, client) = stopped(option, value).await;
         let restart = async {
             sleep(Duration::from_secs(20)).await;
             node.start_again().await;
