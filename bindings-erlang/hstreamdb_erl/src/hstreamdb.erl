@@ -2,7 +2,7 @@
 %%
 %% A new program needs these calls:
 %% <ul>
-%% <li>{@link connect/2} with `edition => 2027', and in Elixir with `native: :elixir'</li>
+%% <li>{@link connect/2} with `edition => 2028', and in Elixir with `native: :elixir'</li>
 %% <li>{@link create_stream/2}, {@link create_subscription/3} and {@link create_queue/2}</li>
 %% <li>{@link append/3}; for many records, {@link producer/2} and {@link append_many/2}</li>
 %% <li>{@link hstreamdb_consumer} and {@link value/1}, to process records</li>
@@ -165,6 +165,7 @@
     event/0,
     event_function/0,
     error/0,
+    absent/0,
     receipt/0
 ]).
 
@@ -184,6 +185,8 @@
 %% `undefined', `nil' and `null' mean no key, which equals the empty key.
 -type key() :: text() | nothing().
 -type nothing() :: undefined | nil | null.
+%% A value that a result, an error or an event lacks. It is `nil' with `native => elixir' and `elixir_nil'.
+-type absent() :: undefined | nil.
 %% Bytes; or a map, which is stored as a structured record that every language can read. For a producer with a
 %% codec, it is a value of that codec.
 -type payload() :: iodata() | map() | term().
@@ -193,9 +196,9 @@
     | {Key :: key(), Payload :: payload(), Attributes :: #{text() => text()} | [{text(), text()}]}
     | received().
 %% Decode the payload with {@link value/1}, or that of a structured record (`hrecord') with {@link hrecord_decode/1}.
-%% A consumer's records have the server's `delivery_count', which starts at 1 and is `undefined' if the server does not
+%% A consumer's records have the server's `delivery_count', which starts at 1 and is absent if the server does not
 %% report it. The argument of `handle_record/2' also has its `consumer' and, with a codec, its `value'.
-%% With `is_last_attempt', a failure makes it a dead letter. `native' is the client's option.
+%% With `is_last_attempt', a failure makes it a dead letter. `native' and `elixir_nil' are the client's options.
 -type received() :: #{
     id := #record_id{},
     key := binary(),
@@ -203,11 +206,12 @@
     kind := raw | hrecord,
     attributes := #{binary() => binary()},
     publish_time_ms := integer(),
-    delivery_count => pos_integer() | undefined,
+    delivery_count => pos_integer() | absent(),
     is_last_attempt => boolean(),
     consumer => consumer(),
     codec => hstreamdb_codec:t(),
     native => true | elixir,
+    elixir_nil => true,
     value => term(),
     decoded => term()
 }.
@@ -221,7 +225,7 @@
     count := non_neg_integer(),
     shard_id := non_neg_integer(),
     redelivered := boolean(),
-    delivery_count := pos_integer() | undefined,
+    delivery_count := pos_integer() | absent(),
     is_last_attempt => boolean()
 }.
 %% A record id, or the first record at or after a time. A time is milliseconds since 1970, ISO 8601 text, a result of
@@ -239,7 +243,7 @@
 -type row() :: #{binary() => term()}.
 %% `rows' has {@type row()} maps, or the values of a codec. `row_count' is the number of rows that a `SELECT' has returned
 %% or a change has affected. Other statements have none.
--type outcome() :: #{rows := [term()], row_count := non_neg_integer() | undefined | nil, columns := [binary()], warnings := [query_warning()]}.
+-type outcome() :: #{rows := [term()], row_count := non_neg_integer() | absent(), columns := [binary()], warnings := [query_warning()]}.
 %% A list for the placeholders `$1' and `?', or a map or keyword list for `$name' and `:name'. A value is a number,
 %% a boolean, {@type nothing()} for NULL, a UTF-8 binary or an atom for a string, a {@type native_value()}, a
 %% `calendar:datetime()' in UTC, an Elixir date, time, decimal or set, or a list or map of values. A list is always an
@@ -269,12 +273,12 @@
 -type error() :: #{
     kind := atom(),
     message := binary(),
-    status := non_neg_integer() | undefined,
-    code := integer() | undefined,
-    sqlstate => binary() | undefined,
-    position => {Line :: pos_integer(), Column :: pos_integer()} | undefined,
-    extra := binary() | undefined,
-    node := binary() | undefined,
+    status := non_neg_integer() | absent(),
+    code := integer() | absent(),
+    sqlstate => binary() | absent(),
+    position => {Line :: pos_integer(), Column :: pos_integer()} | absent(),
+    extra := binary() | absent(),
+    node := binary() | absent(),
     may_have_been_applied := boolean(),
     atom() => term()
 }.
@@ -291,9 +295,10 @@ connect(Url) -> connect(Url, #{}).
 
 %% @doc Connects to `hstream://host:port,host2' (`hstreams://' for TLS).
 %%
-%% `edition => 2027' chooses the defaults for a new program, which include `native => true': times, decimals and large
+%% `edition => 2028' chooses the defaults for a new program, which include `native => true': times, decimals and large
 %% integers keep their types in rows and appended maps. With `native => elixir', records and rows have `nil' and Elixir's
-%% structs. With `lazy_connect => true', the first call connects, and waits for a server that is starting.
+%% structs. `elixir_nil => true', which the edition also sets, extends that `nil' to management results, errors and
+%% events. With `lazy_connect => true', the first call connects, and waits for a server that is starting.
 %%
 %% Besides the core's options, it takes three funs. `on_event' receives node and connection events.
 %% `token_provider' returns a token or `{Token, ValidSeconds}' whenever one is needed. `name_resolver' returns the
@@ -321,7 +326,7 @@ is_closed(Client) -> with_handle(Client, fun(Handle) -> hstreamdb_nif:is_closed(
 
 %% @doc Returns the cluster's nodes as last reported. {@link refresh_nodes/1} queries the cluster.
 -spec nodes(client()) -> [node_info()] | {error, error()}.
-nodes(Client) -> with_handle(Client, fun(Handle) -> hstreamdb_nif:nodes(Handle) end).
+nodes(Client) -> with_handle(Client, fun(Handle) -> hstreamdb_absent:in_result(Handle, hstreamdb_nif:nodes(Handle)) end).
 
 %% @doc Returns the counters, gauges and durations of the client and all its handles, by name.
 -spec metrics(client()) ->
@@ -471,10 +476,11 @@ flush_key(Producer, Key) ->
 flush_shard(Producer, ShardId) ->
     with_handle(Producer, fun(Handle) -> hstreamdb_reply:call(hstreamdb_nif:flush_shard(Handle, ShardId)) end).
 
-%% @doc Returns the highest sequence number that any shard has stored for the producer's name, or `undefined'.
+%% @doc Returns the highest sequence number that any shard has stored for the producer's name, if there is one.
 %% With several shards, lower numbers can be missing after an interrupted run.
--spec last_sequence(producer()) -> non_neg_integer() | undefined | {error, error()}.
-last_sequence(Producer) -> with_handle(Producer, fun(Handle) -> hstreamdb_nif:last_sequence(Handle) end).
+-spec last_sequence(producer()) -> non_neg_integer() | absent() | {error, error()}.
+last_sequence(Producer) ->
+    with_handle(Producer, fun(Handle) -> hstreamdb_absent:in_result(Handle, hstreamdb_nif:last_sequence(Handle)) end).
 
 %% @doc Returns the number and size of the records that are not yet stored or failed.
 -spec pending(producer()) -> #{records := non_neg_integer(), bytes := non_neg_integer()} | {error, error()}.
@@ -489,7 +495,7 @@ close_producer(Producer) -> close_producer(Producer, ?CLOSE_MS).
 %% has reported are also logged as an error.
 -spec close_producer(producer(), non_neg_integer()) -> {ok, map()} | {error, error()}.
 close_producer(Producer, TimeoutMs) ->
-    with_handle(Producer, TimeoutMs, fun(Handle) -> hstreamdb_core:close_producer(Handle, TimeoutMs) end).
+    with_handle(Producer, TimeoutMs, fun(Handle) -> hstreamdb_absent:in_result(Handle, hstreamdb_core:close_producer(Handle, TimeoutMs)) end).
 
 %% @equiv subscribe(Client, Subscription, #{})
 -spec subscribe(client(), text()) -> {ok, consumer()} | {error, error()}.
@@ -535,7 +541,7 @@ ack(Consumer, Ids) -> with_consumer(Consumer, fun(Open) -> hstreamdb_consuming:a
 
 %% @doc Acknowledges the records of a received batch that were not nacked or rejected.
 -spec ack_batch(batch()) -> ok | {error, error()}.
-ack_batch(Batch) -> hstreamdb_consuming:ack_batch(Batch).
+ack_batch(#{consumer := Consumer} = Batch) -> hstreamdb_absent:in_error(Consumer, hstreamdb_consuming:ack_batch(Batch)).
 
 %% @doc Like {@link nack/3}, with the subscription's back-off.
 -spec nack(consumer_or_process(), [#record_id{}]) -> ok | {error, error()}.
@@ -552,7 +558,8 @@ nack_batch(Batch) -> nack_batch(Batch, undefined).
 
 %% @doc Like {@link nack/3}, for all records of a received batch.
 -spec nack_batch(batch(), non_neg_integer() | nothing()) -> ok | {error, error()}.
-nack_batch(#{consumer := Consumer, handle := Handle}, DelayMs) -> hstreamdb_consuming:nack(Consumer, Handle, DelayMs).
+nack_batch(#{consumer := Consumer, handle := Handle}, DelayMs) ->
+    hstreamdb_absent:in_error(Consumer, hstreamdb_consuming:nack(Consumer, Handle, DelayMs)).
 
 %% @doc Moves records to the dead-letter stream, with the reason in their attribute `dead-letter-reason'. A reason that
 %% is not a string is formatted. Fails with `failed_precondition' if the subscription has no dead-letter stream or the
@@ -562,7 +569,8 @@ reject(Consumer, Ids, Reason) -> with_consumer(Consumer, fun(Open) -> hstreamdb_
 
 %% @doc Like {@link reject/3}, for all records of a received batch.
 -spec reject_batch(batch(), term()) -> ok | {error, error()}.
-reject_batch(#{consumer := Consumer, handle := Handle}, Reason) -> hstreamdb_consuming:reject(Consumer, Handle, Reason).
+reject_batch(#{consumer := Consumer, handle := Handle}, Reason) ->
+    hstreamdb_absent:in_error(Consumer, hstreamdb_consuming:reject(Consumer, Handle, Reason)).
 
 %% @doc Like {@link nack/3}, but the attempt does not count. Use it for a rate limit. Fails with `failed_precondition' if
 %% the server has no session leases.
@@ -572,7 +580,7 @@ postpone(Consumer, Ids, DelayMs) -> with_consumer(Consumer, fun(Open) -> hstream
 %% @doc Like {@link postpone/3}, for all records of a received batch.
 -spec postpone_batch(batch(), non_neg_integer()) -> ok | {error, error()}.
 postpone_batch(#{consumer := Consumer, handle := Handle}, DelayMs) ->
-    hstreamdb_consuming:postpone(Consumer, Handle, DelayMs).
+    hstreamdb_absent:in_error(Consumer, hstreamdb_consuming:postpone(Consumer, Handle, DelayMs)).
 
 %% @doc Starts the ack timeout of records again. The consumer does so by itself for the records of a running handler,
 %% and with the option `auto_extend_ms' for those of messages. Fails with `failed_precondition' if the server has no
@@ -582,11 +590,12 @@ extend(Consumer, Ids) -> with_consumer(Consumer, fun(Open) -> hstreamdb_consumin
 
 %% @doc Like {@link extend/2}, for all records of a received batch.
 -spec extend_batch(batch()) -> ok | {error, error()}.
-extend_batch(#{consumer := Consumer, handle := Handle}) -> hstreamdb_consuming:extend(Consumer, Handle).
+extend_batch(#{consumer := Consumer, handle := Handle}) -> hstreamdb_absent:in_error(Consumer, hstreamdb_consuming:extend(Consumer, Handle)).
 
 %% @doc Returns whether the handler that the calling process runs should give up: its consumer has been stopping
 %% for `stop_grace_ms', the lease has lapsed, or a seek has moved the subscription. The handler should then return
 %% `{error, Reason, State}'. No handler option applies to that failure, and the attempt does not count.
+%% On a job queue with edition 2028, a stop cancels it only shortly before its timeout.
 %% Outside a handler, it returns `false'.
 -spec is_cancelled() -> boolean().
 is_cancelled() -> hstreamdb_handler:is_cancelled().
@@ -870,7 +879,7 @@ record_to_row(Record) -> record_to_row(Record, #{}).
 %% @doc Returns the fields of a record as a row of {@link query/4}, without the type labels that SQL writes, such as
 %% `$numberLong'. Takes the option `native'. Fails with `codec' unless the record is structured or a JSON object.
 -spec record_to_row(received(), options()) -> {ok, row()} | {error, error()}.
-record_to_row(Record, Options) -> hstreamdb_query:row(Record, Options).
+record_to_row(Record, Options) -> hstreamdb_absent:in_error(Record, hstreamdb_query:row(Record, Options)).
 
 %% @doc Formats an id as `<<"shard-batch-index">>', as all clients and tools do.
 -spec record_id_to_binary(#record_id{}) -> binary().
@@ -1036,7 +1045,7 @@ manage(Client, execute_query, Placed, _Form, Options) ->
     with_handle(Client, Wait, fun(Handle) -> hstreamdb_query:execute_query(Handle, Placed, Options) end);
 manage(Client, Name, Placed, Form, Options) ->
     Wait = hstreamdb_options:timeout(total_timeout_ms, Options, default),
-    with_handle(Client, Wait, fun(Handle) -> hstreamdb_core:manage(Handle, Name, Placed, Form, Options) end).
+    with_handle(Client, Wait, fun(Handle) -> hstreamdb_absent:in_result(Handle, hstreamdb_core:manage(Handle, Name, Placed, Form, Options)) end).
 
 created({ok, _}) -> ok;
 created({error, _} = Error) -> Error.

@@ -35,7 +35,7 @@ open(Client, Stream, Options) ->
             Client,
             hstreamdb_term:text(Stream),
             hstreamdb_term:options(Rest),
-            hstreamdb_listener:events(producer, Report),
+            hstreamdb_listener:events(producer, Report, hstreamdb_absent:atom(Client)),
             undefined
         )
     ).
@@ -113,7 +113,7 @@ await(Receipt, TimeoutMs) ->
     case hstreamdb_reply:await(Receipt, TimeoutMs) of
         {error, _} = Error ->
             _ = hstreamdb_nif:reply_seen(Receipt),
-            Error;
+            hstreamdb_absent:in_error(Receipt, Error);
         Stored ->
             Stored
     end.

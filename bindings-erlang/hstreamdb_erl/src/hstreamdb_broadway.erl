@@ -354,7 +354,7 @@ ack_data(#{id := Id, delivery_count := Count}, #state{options = #{on_failure := 
 
 retry_ms(_Count, #state{settings = #{backoff_base_ms := BaseMs}}) when BaseMs > 0 ->
     undefined;
-retry_ms(undefined, State) ->
+retry_ms(Count, State) when not is_integer(Count) ->
     retry_ms(1, State);
 retry_ms(Count, #state{consumer = {Consumer, _}}) ->
     case hstreamdb_nif:nack_delay_ms(Consumer, Count) of

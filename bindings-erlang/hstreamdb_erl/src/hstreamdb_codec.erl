@@ -94,7 +94,7 @@ encode(Module, Value) ->
 
 %% @private Returns the value of a record.
 -spec decode(t(), hstreamdb:received()) -> {ok, term()} | {error, hstreamdb:error()}.
-decode(Codec, #{native := elixir} = Record) -> decode_record(in_elixir(Codec), Record);
+decode(Codec, #{native := elixir} = Record) -> hstreamdb_absent:in_error(Record, decode_record(in_elixir(Codec), Record));
 decode(Codec, Record) -> decode_record(Codec, Record).
 
 %% @private Returns the value of a row of native values.

@@ -1,7 +1,7 @@
 %% @doc A supervised process that owns a named client. Add it to a supervisor:
 %%
 %% ```
-%% hstreamdb_connection:child_spec(#{name => db, url => "hstream://10.0.0.1", options => #{edition => 2027}})
+%% hstreamdb_connection:child_spec(#{name => db, url => "hstream://10.0.0.1", options => #{edition => 2028}})
 %% '''
 %%
 %% Then use its name as the client: `hstreamdb:list_streams(db)'. If it cannot connect, it logs the reason and keeps
@@ -51,6 +51,7 @@ start_link(Given) ->
         open => fun(none) -> set_up(hstreamdb:connect(Url, maps:get(options, Options, #{})), Setup) end,
         close => fun(Client) -> hstreamdb:close(Client, maps:get(close_ms, Options)) end,
         wait_ms => hstreamdb_options:timeout(total_timeout_ms, maps:get(options, Options, #{}), 30000),
+        absent => hstreamdb_absent:from_options(maps:get(options, Options, #{})),
         when_refused => maps:get(when_refused, Options, wait)
     }).
 

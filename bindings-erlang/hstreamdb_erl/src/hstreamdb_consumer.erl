@@ -13,17 +13,20 @@
 %% '''
 %%
 %% ```
-%% hstreamdb_consumer:child_spec(#{client => db, subscription => "billing", module => billing, argument => Rates, own_process => true})
+%% hstreamdb_consumer:child_spec(#{client => db, subscription => "billing", module => billing, argument => Rates})
 %% '''
 %%
 %% A module exports `handle_record/2', which is the recommended way to process a subscription. Export `handle_records/2'
 %% instead if the handler works on whole batches, which is faster. Both return a {@type result()}. Delivery is at least
 %% once. By default, the process makes one call at a time.
 %%
-%% With `own_process => true', which is recommended for jobs, each call runs in a new process that traps no exits. The
-%% crash of a linked process fails the call. Its links, files, tables and memory end with it, and a time limit kills only
-%% that process. The state is copied to it and back. The other callbacks run in a worker, so start lasting processes in
-%% `init/1'. To stop several consumers together, put them in an {@link hstreamdb_group}.
+%% On a job queue, each call runs in a new process that traps no exits: `own_process' is `auto' with edition 2028. The
+%% value `true' does so on every subscription, and `false', the default otherwise, on none. The crash of a linked
+%% process fails the call. Its links, files, tables and memory end with it, and a time limit kills only that process.
+%% The state is copied to it and back, so an ETS table that a call writes must be public. Start lasting processes and
+%% timers in the other callbacks. With `true', those run in a worker.
+%%
+%% To stop several consumers together, put them in an {@link hstreamdb_group}.
 %%
 %% With `handler => #{concurrency => N}' above 1, the process starts N linked workers, which make the calls. Each
 %% worker calls `init/1', keeps its own state, receives every event and calls `terminate/2'. Any worker may get any
@@ -75,6 +78,7 @@
 %% The fun `on_failure' takes each {@type failure()}, and returns its {@type action()}.
 %% These are off by default: `call_timeout_ms', `stop_grace_ms', and for `handle_records/2' the limits
 %% `batch_max_records', `batch_max_bytes' and `batch_max_wait_ms'.
+%% With `stop_lets_jobs_finish' (edition 2028), a stop on a job queue cancels calls only shortly before its timeout.
 %% On a job queue, failures are nacked by default, and invalid records are rejected. With `until_caught_up', the process
 %% exits normally when the subscription has no lag.
 %% `name' registers the process with {@link
@@ -90,15 +94,15 @@
     options => hstreamdb:options(),
     handler => hstreamdb:options(),
     when_refused => wait | stop,
-    own_process => boolean(),
+    own_process => boolean() | auto,
     on_crash => on_crash(),
     close_ms => timeout()
 }.
 
 %% A crash costs its records one attempt, with its cause and the subscription's back-off. With `continue', the handler
 %% options apply, except that `skip' and `acknowledge' become `nack'. With `exit', the records are nacked and the process
-%% exits. By default, it continues if `on_error' is `nack' or `reject', as with an edition, or if `on_failure' or
-%% `own_process' is set. Otherwise it exits, so that `init/1' renews the
+%% exits. By default, it continues if `on_error' is `nack' or `reject', as with an edition, if `on_failure' is set,
+%% or if calls have their own processes. Otherwise it exits, so that `init/1' renews the
 %% state; but the consumers of one supervisor do so at most once a minute, and continue in between.
 -type on_crash() :: continue | exit.
 
@@ -242,8 +246,8 @@ start(#{module := Module} = Options) ->
             {stop, Reason}
     end.
 
-reserve_name(#{name := Name}) ->
-    ok = hstreamdb_names:describe(Name, #{wait_ms => ?WAIT_MS}),
+reserve_name(#{name := Name, client := Client}) ->
+    ok = hstreamdb_names:describe(Name, #{wait_ms => ?WAIT_MS, needs => Client}),
     hstreamdb_names:watch_table();
 reserve_name(_Options) ->
     none.
@@ -283,6 +287,9 @@ subscribe(#state{options = #{client := Client, subscription := Subscription} = O
         {ok, Consumer, {Handle, _Monitor} = Held} ->
             ok = hstreamdb_consuming:set_paused(Consumer, State#state.paused),
             Handler = hstreamdb_handler:new(Handle, Options),
+            IsFirst = State#state.handler =:= undefined,
+            _ = IsFirst andalso not hstreamdb_handler:has_own_process(Handler, Consumer) andalso
+                hstreamdb_crash_policy:warn_of_short_limit(maps:get(on_crash, Options)),
             {noreply, published(State#state{consumer = Consumer, handler = Handler, client = Held})};
         Failed ->
             retry(Failed, State)
@@ -355,7 +362,8 @@ handle_message({hstreamdb_handle, Consumer, _, _, _} = Call, #state{consumer = C
 handle_message({hstreamdb_handle, _Earlier, _, _, _} = Call, State) ->
     ok = hstreamdb_handler:decline(Call),
     {noreply, State};
-handle_message({hstreamdb_event, _Consumer, Event}, #state{module = Module, user = User, on_event = OnEvent} = State) ->
+handle_message({hstreamdb_event, Consumer, Fields}, #state{module = Module, user = User, on_event = OnEvent} = State) ->
+    Event = hstreamdb_absent:in_result(Consumer, Fields),
     _ = OnEvent =/= undefined andalso hstreamdb_listener:dispatch(OnEvent, Event, 0),
     case State#state.pool of
         undefined ->

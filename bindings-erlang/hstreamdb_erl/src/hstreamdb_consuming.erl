@@ -28,7 +28,7 @@ subscribe(Client, Subscription, Options, Arrival) ->
             Client,
             hstreamdb_term:text(Subscription),
             hstreamdb_term:options(Rest),
-            hstreamdb_listener:events(consumer, Event),
+            hstreamdb_listener:events(consumer, Event, hstreamdb_absent:atom(Client)),
             Attached,
             Arrival =:= queued
         )

@@ -13,8 +13,12 @@
 
 -spec connect(hstreamdb:text(), hstreamdb:options()) -> {ok, hstreamdb:client()} | {error, hstreamdb:error()}.
 connect(Url, Options) ->
-    {[Event, Token, Resolver, Tracing, Native], Rest} = split_options([on_event, token_provider, name_resolver, tracing, native], Options),
+    Own = [on_event, token_provider, name_resolver, tracing, native, elixir_nil],
+    {[Event, Token, Resolver, Tracing, Native, ElixirNil], Rest} = split_options(Own, Options),
     is_boolean(Tracing) orelse Tracing =:= undefined orelse error({wrong_option, tracing}),
+    is_boolean(ElixirNil) orelse ElixirNil =:= undefined orelse error({wrong_option, elixir_nil}),
+    Absent = hstreamdb_absent:from_options(Options),
+    OwnProcess = hstreamdb_options:edition_value(own_process, Options, false),
     ok = hstreamdb_logs:show_domain(),
     Connected = hstreamdb_reply:call(
         hstreamdb_nif:connect(
@@ -22,12 +26,12 @@ connect(Url, Options) ->
             hstreamdb_term:options(Rest#{native => Native =:= elixir orelse Native}),
             hstreamdb_listener:answers(Token),
             hstreamdb_listener:answers(Resolver),
-            hstreamdb_listener:events(client, Event),
-            {Tracing =:= true, Native =:= elixir}
+            hstreamdb_listener:events(client, Event, Absent),
+            {Tracing =:= true, Native =:= elixir, Absent, OwnProcess}
         )
     ),
     _ = [warn_of_erlang_values() || Native =:= undefined, {ok, Client} <- [Connected], hstreamdb_nif:native_option(Client)],
-    Connected.
+    hstreamdb_absent:convert(Absent, Connected).
 
 %% Elixir's values cannot be the default while Elixir is running, because the caller may be an Erlang library.
 warn_of_erlang_values() ->

@@ -4,7 +4,7 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([new/1, workers/1, should_exit/2, restart/1]).
+-export([new/1, workers/1, warn_of_short_limit/1, should_exit/3, restart/1]).
 -export_type([t/0]).
 
 %% The core's limit of `concurrency', and its default of `max_ack_extension_ms'.
@@ -18,6 +18,8 @@
     on_crash :: continue | exit | unsupervised | {supervised, atomics:atomics_ref()},
     %% Whether neither `on_crash' nor `on_error' is set. A consumer that nacks by default then continues.
     is_default :: boolean(),
+    %% Whether a call that runs in the consumer's process can end it often.
+    has_short_limit :: boolean(),
     workers :: non_neg_integer()
 }).
 -opaque t() :: #policy{}.
@@ -29,19 +31,20 @@ new(Options) ->
     Chosen = maps:get(on_crash, Options, default),
     lists:member(Chosen, [default, continue, exit]) orelse error({wrong_option, on_crash, Chosen, "use continue or exit"}),
     OwnProcess = maps:get(own_process, Options, false),
-    is_boolean(OwnProcess) orelse error({wrong_option, own_process, OwnProcess, "use true or false"}),
+    lists:member(OwnProcess, [true, false, auto]) orelse error({wrong_option, own_process, OwnProcess, "use true, false or auto"}),
     Concurrency = integer(concurrency, Handler),
+    %% `auto' adds no worker, because `init/1' runs before the subscription is known.
     Workers =
-        case OwnProcess orelse needs_worker(Chosen, Handler) of
+        case OwnProcess =:= true orelse needs_worker(Chosen, Handler) of
             _ when Concurrency > 1, Concurrency =< ?MAX_CONCURRENCY -> Concurrency;
             true -> 1;
             false -> 0
         end,
-    _ = Workers =:= 0 andalso Chosen =:= default andalso is_supervisor() andalso warn_of_short_limit(Handler),
-    OnError = text(on_error, Handler),
+    HasShortLimit = Workers =:= 0 andalso Chosen =:= default andalso is_supervisor() andalso has_short_limit(Handler),
+    OnError = hstreamdb_options:text(on_error, Handler),
     IsDefault = Chosen =:= default andalso lists:member(OnError, [<<"undefined">>, <<"nil">>]),
     HasAction = lists:member(OnError, [<<"nack">>, <<"reject">>]) orelse has_on_failure(Handler),
-    #policy{on_crash = on_crash(Chosen, OwnProcess orelse HasAction), is_default = IsDefault, workers = Workers}.
+    #policy{on_crash = on_crash(Chosen, HasAction), is_default = IsDefault, has_short_limit = HasShortLimit, workers = Workers}.
 
 has_on_failure(Handler) ->
     try
@@ -65,13 +68,19 @@ needs_worker(default, Handler) -> integer(call_timeout_ms, Handler) > 0;
 needs_worker(Chosen, _Handler) -> Chosen =:= continue.
 
 %% One restart in an hour exhausts no supervisor.
-warn_of_short_limit(Handler) ->
+has_short_limit(Handler) ->
     LimitMs = integer(max_ack_extension_ms, Handler),
-    LimitMs > 0 andalso LimitMs < ?DEFAULT_LIMIT_MS andalso text(cancel_overdue, Handler) =/= <<"false">> andalso
-        ?LOG_WARNING(
-            "a call that exceeds max_ack_extension_ms ends this consumer, so one slow record can use up the restarts of "
-            "its supervisor; set on_crash to continue to fail only the call, or to exit to keep the restart"
-        ).
+    LimitMs > 0 andalso LimitMs < ?DEFAULT_LIMIT_MS andalso hstreamdb_options:text(cancel_overdue, Handler) =/= <<"false">>.
+
+%% Call it once if the calls do not get their own processes.
+-spec warn_of_short_limit(t()) -> ok.
+warn_of_short_limit(#policy{has_short_limit = true}) ->
+    ?LOG_WARNING(
+        "a call that exceeds max_ack_extension_ms ends this consumer, so one slow record can use up the restarts of "
+        "its supervisor; set on_crash to continue to fail only the call, or to exit to keep the restart"
+    );
+warn_of_short_limit(#policy{}) ->
+    ok.
 
 is_supervisor() -> element(1, proc_lib:translate_initial_call(self())) =:= supervisor.
 
@@ -90,15 +99,17 @@ restart_clock() ->
 %% Returns the supervisor's restart type for a consumer with these options. One that has caught up stays ended.
 -spec restart(map()) -> #{restart => transient}.
 restart(Options) ->
-    maps:from_list([{restart, transient} || text(until_caught_up, maps:get(handler, Options, #{})) =:= <<"true">>]).
+    maps:from_list([{restart, transient} || hstreamdb_options:text(until_caught_up, maps:get(handler, Options, #{})) =:= <<"true">>]).
 
-%% Returns the number of workers. With 0, the consumer's process makes the calls.
+%% Returns the number of workers. With 0, the consumer's process makes the calls, or starts their processes.
 -spec workers(t()) -> non_neg_integer().
 workers(#policy{workers = Workers}) -> Workers.
 
 %% Returns whether the consumer's process exits after the crash that has just happened.
--spec should_exit(t(), hstreamdb:consumer()) -> boolean().
-should_exit(#policy{is_default = IsDefault} = Policy, {Consumer, _}) ->
+-spec should_exit(t(), hstreamdb:consumer(), HasOwnProcess :: boolean()) -> boolean().
+should_exit(#policy{on_crash = OnCrash}, _Consumer, true) ->
+    OnCrash =:= exit;
+should_exit(#policy{is_default = IsDefault} = Policy, {Consumer, _}, false) ->
     not (IsDefault andalso hstreamdb_nif:nacks_by_default(Consumer)) andalso should_exit(Policy).
 
 should_exit(#policy{on_crash = {supervised, Clock}}) ->
@@ -113,20 +124,9 @@ warn_of_exit() ->
     ?LOG_WARNING("a crashed handler call ends its consumer; to fail only the call, set on_error to nack or on_crash to continue"),
     true.
 
-%% A missing or invalid option counts as 0 or as empty. The core refuses an invalid one later.
+%% A missing or invalid option counts as 0. The core refuses an invalid one later.
 integer(Name, Handler) ->
-    case string:to_integer(text(Name, Handler)) of
+    case string:to_integer(hstreamdb_options:text(Name, Handler)) of
         {error, _} -> 0;
         {Integer, _} -> Integer
-    end.
-
-text(Name, Handler) ->
-    try
-        case hstreamdb_core:split_options([Name], Handler) of
-            {[Number], _} when is_number(Number) -> integer_to_binary(trunc(Number));
-            {[Atom], _} when is_atom(Atom) -> atom_to_binary(Atom);
-            {[Text], _} -> string:trim(hstreamdb_term:text(Text))
-        end
-    catch
-        error:_ -> <<>>
     end.

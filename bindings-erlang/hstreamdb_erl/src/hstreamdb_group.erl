@@ -3,8 +3,8 @@
 %%
 %% ```
 %% hstreamdb_group:child_spec(#{children => [
-%%     {hstreamdb_consumer, #{client => db, subscription => "emails", module => emails, own_process => true}},
-%%     {hstreamdb_consumer, #{client => db, subscription => "reports", module => reports, own_process => true}}
+%%     {hstreamdb_consumer, #{client => db, subscription => "emails", module => emails}},
+%%     {hstreamdb_consumer, #{client => db, subscription => "reports", module => reports}}
 %% ]})
 %% '''
 %%

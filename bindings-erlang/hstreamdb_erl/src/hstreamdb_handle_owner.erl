@@ -16,6 +16,8 @@
     %% Discards what one handle passes on to the next.
     forget => fun(() -> ok),
     needs => hstreamdb:client(),
+    %% A client's atom for an absent value.
+    absent => hstreamdb:absent(),
     %% How long a call waits for the handle.
     wait_ms => pos_integer(),
     when_refused => hstreamdb_retry:when_refused()
@@ -80,7 +82,7 @@ without_registry(State) ->
 init({Name, Spec}) ->
     process_flag(trap_exit, true),
     logger:set_process_metadata(#{domain => [hstreamdb], name => Name}),
-    ok = hstreamdb_names:describe(Name, maps:with([wait_ms], Spec)),
+    ok = hstreamdb_names:describe(Name, maps:with([wait_ms, needs, absent], Spec)),
     {ok, #state{name = Name, spec = Spec, registry = hstreamdb_names:watch_table()}, {continue, open}}.
 
 -spec handle_continue(open, #state{}) -> {noreply, #state{}} | {stop, term(), #state{}}.

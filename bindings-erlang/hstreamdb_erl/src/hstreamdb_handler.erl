@@ -3,7 +3,7 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([unit/1, register_name/2, new/2, handle/3, decline/1, exited/3, notify/3, pass/3, terminate/3, is_cancelled/0, redact/1]).
+-export([unit/1, register_name/2, new/2, has_own_process/2, handle/3, decline/1, exited/3, notify/3, pass/3, terminate/3, is_cancelled/0, redact/1]).
 -export_type([t/0, call/0, message/0]).
 
 -record(handler, {
@@ -14,7 +14,7 @@
     client :: reference(),
     subscription :: binary(),
     codec :: hstreamdb_codec:t() | undefined,
-    own_process :: boolean(),
+    own_process :: boolean() | auto,
     tracing :: boolean()
 }).
 -opaque t() :: #handler{}.
@@ -58,17 +58,25 @@ new(Client, #{module := Module, subscription := Subscription, options := Options
         client = Client,
         subscription = hstreamdb_term:text(Subscription),
         codec = Codec,
-        own_process = maps:get(own_process, All, false),
+        own_process = maps:get(own_process, All, hstreamdb_nif:own_process_default(Client)),
         tracing = hstreamdb_nif:is_tracing(Client)
     }.
 
+%% Whether each call gets a new process. With `auto', only the server's response to the consumer can tell.
+-spec has_own_process(t(), hstreamdb:consumer()) -> boolean().
+has_own_process(#handler{own_process = auto}, {Consumer, _}) -> hstreamdb_nif:is_job_queue(Consumer);
+has_own_process(#handler{own_process = OwnProcess}, _Consumer) -> OwnProcess.
+
 %% Calls the handler, unless the core has withdrawn the call, and completes its task.
 -spec handle(t(), call(), State) -> {ok, State} | {stop, term(), State}.
-handle(#handler{own_process = true} = Handler, {hstreamdb_handle, _, _, Input, _} = Call, State) when
-    is_map_key(id, Input); is_list(map_get(records, Input))
-->
-    handle_in_own_process(Handler, Call, State);
-handle(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}, State) ->
+handle(Handler, {hstreamdb_handle, Consumer, _Task, Input, _Tries} = Call, State) ->
+    IsReadable = is_list(maps:get(records, Input, [])),
+    case IsReadable andalso has_own_process(Handler, Consumer) of
+        true -> handle_in_own_process(Handler, Call, State);
+        false -> handle_in_place(Handler, Call, State)
+    end.
+
+handle_in_place(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}, State) ->
     case hstreamdb_nif:begin_call(Task) of
         true ->
             Result = handle(Handler, Task, Input, Tries, fun() -> traced(Handler, Input, State) end, State),
@@ -79,15 +87,17 @@ handle(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}, State) ->
             {ok, State}
     end.
 
-%% The new process begins the call, so the watchdog kills only that one. The worker reports the result, because the next
+%% The new process begins the call, so the watchdog kills only that one. The caller reports the result, because the next
 %% record of the key must also wait for the processes that the call has started.
 handle_in_own_process(Handler, {hstreamdb_handle, Consumer, Task, Input, Tries} = Call, State) ->
     Worker = self(),
-    Ending = hstreamdb_own_process:run(fun() ->
+    Run = fun() ->
         ok = hstreamdb_consuming:set_role({worker, Worker}),
         ok = enter(Handler, Consumer, Task),
         hstreamdb_nif:begin_call(Task) andalso traced(Handler, Input, State)
-    end),
+    end,
+    ok = hstreamdb_nif:mark_endable(Task),
+    Ending = hstreamdb_own_process:run(Run, on_stop(Handler, Consumer)),
     Result =
         case {hstreamdb_nif:progress(Task), Ending} of
             {Progress, _} when Progress =:= overdue; Progress =:= ended ->
@@ -103,6 +113,16 @@ handle_in_own_process(Handler, {hstreamdb_handle, Consumer, Task, Input, Tries} 
     ok = end_if_overdue(Handler, Call),
     Result.
 
+%% Without workers, the consumer's process is waiting for the call when a shutdown arrives.
+on_stop(#handler{crash_policy = Policy, close_ms = CloseMs}, {Consumer, _}) ->
+    case hstreamdb_crash_policy:workers(Policy) of
+        0 -> fun() -> hstreamdb_nif:drain(Consumer, CloseMs) end;
+        _ -> none
+    end.
+
+should_exit(#handler{crash_policy = Policy} = Handler, Consumer) ->
+    hstreamdb_crash_policy:should_exit(Policy, Consumer, has_own_process(Handler, Consumer)).
+
 end_if_overdue(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}) ->
     case hstreamdb_nif:awaits_action(Task) of
         true -> hstreamdb_nif:timed_out(Task, decide(Handler, hstreamdb_failure:new(Input, Tries, {timeout, timeout})));
@@ -115,14 +135,14 @@ decline({hstreamdb_handle, _Consumer, Task, _Input, _Tries}) -> hstreamdb_nif:fa
 
 %% Ends a call whose process has exited. Returns whether the consumer continues.
 -spec exited(t(), call(), Reason :: term()) -> boolean().
-exited(#handler{crash_policy = Policy} = Handler, {hstreamdb_handle, Consumer, Task, Input, Tries} = Call, Reason) ->
+exited(Handler, {hstreamdb_handle, Consumer, Task, Input, Tries} = Call, Reason) ->
     Failure = hstreamdb_failure:new(Input, Tries, {exit, Reason, []}),
     case hstreamdb_nif:progress(Task) of
         overdue ->
             ok = end_if_overdue(Handler, Call),
             true;
         Progress ->
-            case Progress =/= running orelse hstreamdb_crash_policy:should_exit(Policy, Consumer) of
+            case Progress =/= running orelse should_exit(Handler, Consumer) of
                 true ->
                     ok = abandon(Task, Consumer, exiting, hstreamdb_failure:text(Failure)),
                     false;
@@ -240,7 +260,7 @@ raised(Handler, Task, #{consumer := Consumer} = Input, Tries, {Class, Reason, St
             _ when is_map_key(records, Input) -> crashed;
             Other -> Other
         end,
-    case Cause =:= crashed andalso hstreamdb_crash_policy:should_exit(Handler#handler.crash_policy, Consumer) of
+    case Cause =:= crashed andalso should_exit(Handler, Consumer) of
         true ->
             %% `gen_server' logs the exception.
             ok = hstreamdb_failure:log_advice(Failure),

@@ -1,6 +1,7 @@
 %% @private Resolves names and pids to handles. A call waits for a process that is opening or restarting.
 %%
-%% The caller polls, so a process that is busy connecting or closing does not have to answer.
+%% The caller polls, so a process that is busy connecting or closing does not have to answer. Errors get the client's
+%% atom for an absent value.
 -module(hstreamdb_handles).
 
 -export([with_handle/2, with_handle/3, with_producer/2, with_producer/3, with_consumer/2, with_process/2, await/2]).
@@ -23,9 +24,9 @@ with_handle(Target, Function) -> with_handle(Target, default, Function).
 
 -spec with_handle(term(), wait(), fun((reference()) -> Result)) -> Result | failed().
 with_handle(Target, _Wait, Function) when ?IS_HANDLE(Target) ->
-    Function(hstreamdb_core:handle(Target));
+    hstreamdb_absent:in_error(Target, Function(hstreamdb_core:handle(Target)));
 with_handle(Name, Wait, Function) ->
-    by_name(Name, Wait, fun(Handle) -> Function(hstreamdb_core:handle(Handle)) end, ?MAX_TRIES).
+    hstreamdb_absent:in_error(Name, by_name(Name, Wait, fun(Handle) -> Function(hstreamdb_core:handle(Handle)) end, ?MAX_TRIES)).
 
 %% Like {@link with_handle/2}, but keeps the codec of a producer. The target may also be a client.
 -spec with_producer(hstreamdb:producer(), fun((hstreamdb_appending:producer()) -> Result)) -> Result | failed().
@@ -33,9 +34,9 @@ with_producer(Target, Function) -> with_producer(Target, default, Function).
 
 -spec with_producer(hstreamdb:producer(), wait(), fun((hstreamdb_appending:producer()) -> Result)) -> Result | failed().
 with_producer(Target, _Wait, Function) when ?IS_HANDLE(Target) ->
-    Function(Target);
+    hstreamdb_absent:in_error(Target, Function(Target));
 with_producer(Name, Wait, Function) ->
-    by_name(Name, Wait, fun(Producer) -> if_running(Name, Producer, Function) end, ?MAX_TRIES).
+    hstreamdb_absent:in_error(Name, by_name(Name, Wait, fun(Producer) -> if_running(Name, Producer, Function) end, ?MAX_TRIES)).
 
 %% The caller of an asynchronous append may be the first to find that a named producer has stopped.
 if_running(Name, Producer, Function) ->
@@ -94,7 +95,7 @@ handle(Name) ->
 %% Calls `Function' with a consumer, or with the one that an {@link hstreamdb_consumer} process runs.
 -spec with_consumer(hstreamdb:consumer_or_process(), fun((hstreamdb:consumer()) -> Result)) -> Result | failed().
 with_consumer(Consumer, Function) when ?IS_CONSUMER(Consumer) ->
-    Function(Consumer);
+    hstreamdb_absent:in_error(Consumer, Function(Consumer));
 with_consumer(Target, Function) ->
     Find = fun(_Target) -> hstreamdb_consuming:consumer_of(process(Target)) end,
     %% A callback cannot wait for its own process to subscribe.
@@ -103,12 +104,12 @@ with_consumer(Target, Function) ->
             true -> 0;
             false -> default
         end,
-    apply_to(resolve(Target, Wait, Find), Function).
+    apply_to(Target, resolve(Target, Wait, Find), fun(Consumer) -> with_consumer(Consumer, Function) end).
 
 %% Calls `Function' with a consumer, or with the pid of an {@link hstreamdb_consumer} process.
 -spec with_process(hstreamdb:consumer_or_process(), fun((hstreamdb:consumer() | pid()) -> Result)) -> Result | failed().
 with_process(Target, Function) when is_pid(Target); ?IS_CONSUMER(Target) ->
-    Function(Target);
+    hstreamdb_absent:in_error(Target, Function(Target));
 with_process(Name, Function) ->
     Find = fun(_Name) ->
         case process(Name) of
@@ -116,10 +117,10 @@ with_process(Name, Function) ->
             Process -> {ok, Process}
         end
     end,
-    apply_to(resolve(Name, default, Find), Function).
+    apply_to(Name, resolve(Name, default, Find), Function).
 
-apply_to({ok, Found}, Function) -> Function(Found);
-apply_to({error, _} = Error, _Function) -> Error.
+apply_to(_Target, {ok, Found}, Function) -> Function(Found);
+apply_to(Target, {error, _} = Error, _Function) -> hstreamdb_absent:in_error(Target, Error).
 
 process(Process) when is_pid(Process) -> Process;
 process(Name) -> hstreamdb_names:whereis_name(Name).

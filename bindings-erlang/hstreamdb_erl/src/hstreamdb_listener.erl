@@ -6,7 +6,7 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([events/2, callback/2, dispatch/3, results/1, answers/1]).
+-export([events/3, callback/2, dispatch/3, results/1, answers/1]).
 -export([init/1, handle_call/3, handle_cast/2, handle_info/2]).
 
 -type state() :: fun((term()) -> term()).
@@ -14,10 +14,10 @@
 %% @doc Starts a process that calls `Function' for every event. A fun of arity 3 is called like
 %% `telemetry:execute/3', with the name `[hstreamdb, Source, Event]', the measurements and the other fields. Events are
 %% dropped if the fun is too slow.
--spec events(client | producer | consumer, hstreamdb:event_function() | undefined) -> pid() | undefined.
-events(Source, Function) -> results(callback(Source, Function)).
+-spec events(client | producer | consumer, hstreamdb:event_function() | undefined, hstreamdb:absent()) -> pid() | undefined.
+events(Source, Function, Absent) -> results(hstreamdb_absent:in_events(Absent, callback(Source, Function))).
 
-%% @doc Returns the fun that {@link events/2} calls with each event.
+%% @doc Returns the fun that {@link events/3} calls with each event.
 -spec callback(client | producer | consumer, hstreamdb:event_function() | undefined) -> state() | undefined.
 callback(_Source, Function) when Function =:= undefined; is_function(Function, 1) ->
     Function;

@@ -17,8 +17,11 @@
 
 -type name() :: term().
 %% `wait_ms' is how long a call waits for the handle, `failure' the reason why it is missing, and `client' the name and
-%% handle of the client that it was opened with.
--type details() :: #{wait_ms => pos_integer(), failure => binary(), client => {name(), term()} | none}.
+%% handle of the client that it was opened with. `absent' is a client's atom for an absent value. Other processes have
+%% that of the client in `needs'.
+-type details() :: #{
+    wait_ms => pos_integer(), failure => binary(), client => {name(), term()} | none, absent => hstreamdb:absent(), needs => hstreamdb:client()
+}.
 
 %% How long a name is reserved after an orderly stop, which may be a step of its supervisor's restart.
 -define(RESTART_MS, 1000).

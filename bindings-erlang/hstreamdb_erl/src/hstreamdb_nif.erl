@@ -12,6 +12,9 @@
     is_closed/1,
     is_tracing/1,
     native_option/1,
+    own_process_default/1,
+    edition_value/2,
+    absent_atom/1,
     is_client/1,
     nodes/1,
     metrics/1,
@@ -40,6 +43,7 @@
     handled/1,
     failed/5,
     begin_call/1,
+    mark_endable/1,
     next_step/3,
     awaits_action/1,
     timed_out/2,
@@ -67,6 +71,7 @@
     extend/2,
     flush_acks/1,
     drain/2,
+    expect_exit/2,
     stop_delivery/1,
     consumer_info/1,
     consumer_stream/1,
@@ -114,6 +119,9 @@
     is_closed/1,
     is_tracing/1,
     native_option/1,
+    own_process_default/1,
+    edition_value/2,
+    absent_atom/1,
     is_client/1,
     nodes/1,
     metrics/1,
@@ -142,6 +150,7 @@
     handled/1,
     failed/5,
     begin_call/1,
+    mark_endable/1,
     next_step/3,
     awaits_action/1,
     timed_out/2,
@@ -169,6 +178,7 @@
     extend/2,
     flush_acks/1,
     drain/2,
+    expect_exit/2,
     stop_delivery/1,
     consumer_info/1,
     consumer_stream/1,
@@ -235,7 +245,8 @@ load() ->
 -spec call(reference(), atom(), [{atom() | binary(), term()}], non_neg_integer()) -> started().
 call(_Client, _Name, _Arguments, _TotalMs) -> erlang:nif_error(not_loaded).
 
--spec connect(binary(), map(), pid() | undefined, pid() | undefined, pid() | undefined, {Tracing :: boolean(), IsElixir :: boolean()}) -> started().
+-spec connect(binary(), map(), pid() | undefined, pid() | undefined, pid() | undefined, Flags) -> started() when
+    Flags :: {Tracing :: boolean(), IsElixir :: boolean(), hstreamdb:absent(), OwnProcess :: boolean() | auto}.
 connect(_Url, _Options, _Tokens, _Names, _Events, _Flags) -> erlang:nif_error(not_loaded).
 
 -spec close(reference(), non_neg_integer()) -> started().
@@ -249,6 +260,15 @@ is_tracing(_Client) -> erlang:nif_error(not_loaded).
 
 -spec native_option(reference()) -> boolean() | elixir.
 native_option(_Client) -> erlang:nif_error(not_loaded).
+
+-spec own_process_default(reference()) -> boolean() | auto.
+own_process_default(_Client) -> erlang:nif_error(not_loaded).
+
+-spec edition_value(Year :: binary(), Option :: binary()) -> binary() | nil.
+edition_value(_Year, _Option) -> erlang:nif_error(not_loaded).
+
+-spec absent_atom(reference()) -> hstreamdb:absent().
+absent_atom(_Handle) -> erlang:nif_error(not_loaded).
 
 -spec is_client(term()) -> boolean().
 is_client(_Handle) -> erlang:nif_error(not_loaded).
@@ -351,6 +371,9 @@ is_cancelled(_Task) -> erlang:nif_error(not_loaded).
 -spec progress(reference()) -> queued | running | overdue | ended.
 progress(_Task) -> erlang:nif_error(not_loaded).
 
+-spec mark_endable(reference()) -> ok.
+mark_endable(_Task) -> erlang:nif_error(not_loaded).
+
 -spec begin_call(reference()) -> boolean().
 begin_call(_Task) -> erlang:nif_error(not_loaded).
 
@@ -410,6 +433,9 @@ postpone(_Consumer, _Records, _DelayMs) -> erlang:nif_error(not_loaded).
 
 -spec extend(reference(), [#record_id{}] | reference()) -> ok | failed().
 extend(_Consumer, _Records) -> erlang:nif_error(not_loaded).
+
+-spec expect_exit(reference(), non_neg_integer()) -> ok | failed().
+expect_exit(_Consumer, _TimeoutMs) -> erlang:nif_error(not_loaded).
 
 -spec drain(reference(), non_neg_integer()) -> ok | failed().
 drain(_Consumer, _TimeoutMs) -> erlang:nif_error(not_loaded).

@@ -3,7 +3,7 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([parameters/1, is_keyword/1, to_map/1, required/2, of_process/3, warn_unknown/3, timeout/3, close_ms/1]).
+-export([parameters/1, is_keyword/1, to_map/1, required/2, of_process/3, warn_unknown/3, timeout/3, text/2, edition_value/3, close_ms/1]).
 
 -define(CLOSE_MS, 30000).
 %% About 24 days, which stands for `infinity'. Margins can be added to it within the limit of `receive'.
@@ -100,6 +100,29 @@ timeout(Name, Options, Default) ->
             end
     catch
         error:{badmap, options} -> Default
+    end.
+
+%% Returns an option as text: `undefined' if it is missing, and empty if it is invalid. The core refuses that later.
+-spec text(atom(), term()) -> binary().
+text(Name, Options) ->
+    try
+        Given = to_map(Options),
+        case maps:get(Name, Given, maps:get(atom_to_binary(Name), Given, undefined)) of
+            Nothing when Nothing =:= undefined; Nothing =:= nil; Nothing =:= null -> <<"undefined">>;
+            Number when is_number(Number) -> integer_to_binary(trunc(Number));
+            Text when is_atom(Text) -> atom_to_binary(Text);
+            Text -> string:trim(hstreamdb_term:text(Text))
+        end
+    catch
+        error:_ -> <<>>
+    end.
+
+%% Returns the value that the edition in a client's options gives to an option of this binding.
+-spec edition_value(atom(), term(), Default :: atom()) -> atom().
+edition_value(Name, ClientOptions, Default) ->
+    case hstreamdb_nif:edition_value(text(edition, ClientOptions), atom_to_binary(Name)) of
+        nil -> Default;
+        Value -> binary_to_atom(Value)
     end.
 
 %% A keyword list has named parameters. A list of tagged values looks the same, and has positional ones.

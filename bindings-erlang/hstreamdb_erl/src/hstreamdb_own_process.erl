@@ -1,7 +1,7 @@
 %% @private Runs a function in a new process that traps no exits, and whose links and resources end with it.
 -module(hstreamdb_own_process).
 
--export([run/1, result/1]).
+-export([run/1, run/2, result/1]).
 -export([main/4]).
 -export_type([ending/1]).
 
@@ -13,14 +13,33 @@
 
 %% Returns when the process has ended. It is linked to the caller, which survives `exited' only if it traps exits.
 -spec run(fun(() -> Result)) -> ending(Result).
-run(Function) ->
+run(Function) -> run(Function, none).
+
+%% For a `gen_server' that traps exits. It calls `OnStop' when it is asked to stop. The request stays in its mailbox.
+-spec run(fun(() -> Result), OnStop :: fun(() -> term()) | none) -> ending(Result).
+run(Function, OnStop) ->
     Tag = make_ref(),
     {Process, Monitor} = proc_lib:spawn_opt(?MODULE, main, [Function, Tag, callers(), logger:get_process_metadata()], [link, monitor]),
+    Reason = await_end(Monitor, OnStop),
+    ok = forget_link(Process),
+    ending(Tag, Reason).
+
+await_end(Monitor, none) ->
     receive
-        {'DOWN', Monitor, process, _, Reason} ->
-            ok = forget_link(Process),
-            ending(Tag, Reason)
+        {'DOWN', Monitor, process, _, Reason} -> Reason
+    end;
+await_end(Monitor, OnStop) ->
+    {parent, Parent} = process_info(self(), parent),
+    receive
+        {'DOWN', Monitor, process, _, Reason} -> Reason;
+        {'EXIT', Parent, _} = Request -> await_end(Monitor, OnStop, Request);
+        {system, _, {terminate, _}} = Request -> await_end(Monitor, OnStop, Request)
     end.
+
+await_end(Monitor, OnStop, Request) ->
+    self() ! Request,
+    _ = OnStop(),
+    await_end(Monitor, none).
 
 %% Returns the function's result, or raises its exception or exit reason in the calling process.
 -spec result(ending(Result)) -> Result.

@@ -12,6 +12,7 @@
     handle :: reference(),
     on_warning :: fun((hstreamdb:query_warning()) -> term()),
     native :: boolean() | elixir,
+    absent :: hstreamdb:absent(),
     codec :: hstreamdb_codec:t() | undefined,
     %% The deadline for collecting all rows.
     limit :: hstreamdb_append_options:t()
@@ -35,13 +36,15 @@ start(Call, Client, Sql, Given, Options) ->
                 case hstreamdb_reply:call(Started, bound_ms(Call, Limit)) of
                     {ok, Handle} ->
                         _ = is_pid(Owner) andalso Call =/= execute andalso hstreamdb_nif:own_query(Handle, Owner),
-                        {ok, #rows{handle = Handle, on_warning = given_or(OnWarning, fun log/1), native = Native, codec = Codec, limit = Limit}};
+                        Warn = given_or(OnWarning, fun log/1),
+                        Absent = hstreamdb_absent:atom(Open),
+                        {ok, #rows{handle = Handle, on_warning = Warn, native = Native, absent = Absent, codec = Codec, limit = Limit}};
                     {error, _} = Error ->
                         Error
                 end
             end);
         {error, _} = Error ->
-            Error
+            hstreamdb_absent:in_error(Client, Error)
     end.
 
 %% `execute' replies after its last row, and the client's timeouts do not limit a scan.
@@ -94,7 +97,7 @@ outcome({ok, #rows{handle = Handle, native = Native} = Rows}) ->
                 end,
             {ok, (maps:with([columns, warnings], info(Rows)))#{rows => All, row_count => Count}};
         Error ->
-            applied(Error)
+            in_error(Rows, applied(Error))
     end;
 outcome(Error) ->
     Error.
@@ -156,8 +159,11 @@ log(#{message := Message, reason := Reason, rows := Count}) ->
 read(Rows, Timeout) ->
     case read_or_warn(Rows, Timeout) of
         warnings -> read(Rows, Timeout);
-        Read -> Read
+        Read -> in_error(Rows, Read)
     end.
+
+in_error(#rows{absent = Absent}, {error, _} = Error) -> hstreamdb_absent:convert(Absent, Error);
+in_error(_Rows, Result) -> Result.
 
 read_or_warn(#rows{handle = Handle, on_warning = OnWarning} = Rows, Timeout) ->
     %% The handle is used after the wait, so garbage collection cannot end the query during it.
@@ -175,8 +181,8 @@ all({error, _} = Error) ->
     Error;
 all({ok, #rows{handle = Handle} = Rows}) ->
     try hstreamdb_nif:check_finite(Handle) of
-        ok -> collect(Rows, []);
-        {error, _} = Error -> Error
+        ok -> in_error(Rows, collect(Rows, []));
+        {error, _} = Error -> in_error(Rows, Error)
     after
         %% A server that does not respond must not extend the time limit.
         hstreamdb_reply:call_within(hstreamdb_nif:close_query(Handle), hstreamdb_append_options:time_left(Rows#rows.limit, infinity))
@@ -202,7 +208,7 @@ info(#rows{handle = Handle}) ->
     end.
 
 -spec close(t()) -> ok | {error, hstreamdb:error()}.
-close(#rows{handle = Handle}) -> hstreamdb_reply:call(hstreamdb_nif:close_query(Handle)).
+close(#rows{handle = Handle} = Rows) -> in_error(Rows, hstreamdb_reply:call(hstreamdb_nif:close_query(Handle))).
 
 -spec row(hstreamdb:received(), hstreamdb:options()) -> {ok, hstreamdb:row()} | {error, hstreamdb:error()}.
 row(#{kind := Kind, payload := Payload} = Record, Options) ->

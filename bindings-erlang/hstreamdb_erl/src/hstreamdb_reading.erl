@@ -49,11 +49,14 @@ decoding(Reader, Codec) -> {decoding, Reader, Codec}.
 
 -spec read(t(), timeout()) -> {ok, [hstreamdb:received()]} | eof | failed().
 read({decoding, Reader, Codec}, Timeout) -> with_codec(read(Reader, Timeout), Codec);
-read(Reader, Timeout) -> hstreamdb_reply:read(fun(TimeoutMs) -> hstreamdb_nif:read(Reader, TimeoutMs) end, Timeout).
+read(Reader, Timeout) ->
+    hstreamdb_absent:in_error(Reader, hstreamdb_reply:read(fun(TimeoutMs) -> hstreamdb_nif:read(Reader, TimeoutMs) end, Timeout)).
 
 -spec read_polled(t(), pos_integer()) -> batches().
 read_polled({decoding, Reader, Codec}, MaxBatches) -> with_codec(read_polled(Reader, MaxBatches), Codec);
-read_polled({polled, Reader}, MaxBatches) -> hstreamdb_reply:call(hstreamdb_nif:read_polled(Reader, MaxBatches)).
+read_polled({polled, Reader}, MaxBatches) -> call(Reader, hstreamdb_nif:read_polled(Reader, MaxBatches)).
+
+call(Reader, Started) -> hstreamdb_absent:in_error(Reader, hstreamdb_reply:call(Started)).
 
 with_codec({ok, Items}, Codec) -> {ok, with_codec(Items, Codec)};
 with_codec(Items, Codec) when is_list(Items) -> [with_codec(Item, Codec) || Item <- Items];
@@ -102,13 +105,13 @@ next(Reader, []) ->
 
 -spec info(t()) -> map().
 info({decoding, Reader, _Codec}) -> info(Reader);
-info({polled, Reader}) -> hstreamdb_nif:polled_reader_info(Reader);
-info(Reader) -> hstreamdb_nif:reader_info(Reader).
+info({polled, Reader}) -> hstreamdb_absent:in_result(Reader, hstreamdb_nif:polled_reader_info(Reader));
+info(Reader) -> hstreamdb_absent:in_result(Reader, hstreamdb_nif:reader_info(Reader)).
 
 -spec close(t()) -> ok | failed().
 close({decoding, Reader, _Codec}) -> close(Reader);
-close({polled, Reader}) -> hstreamdb_reply:call(hstreamdb_nif:close_polled(Reader));
-close(Reader) -> hstreamdb_reply:call(hstreamdb_nif:close_reader(Reader)).
+close({polled, Reader}) -> call(Reader, hstreamdb_nif:close_polled(Reader));
+close(Reader) -> call(Reader, hstreamdb_nif:close_reader(Reader)).
 
 -spec read_shard_reader(reference(), hstreamdb:text(), pos_integer(), non_neg_integer()) -> batches().
 read_shard_reader(Client, ReaderId, MaxBatches, WaitMs) ->

@@ -48,6 +48,8 @@ handle_info(_Message, {Target, _} = State) ->
 
 -spec terminate(term(), state()) -> ok.
 terminate(shutdown, {Process, TimeoutMs}) when is_pid(Process) ->
+    %% The process stops its consumer with `close_ms', which may be longer.
+    _ = [hstreamdb_nif:expect_exit(Handle, TimeoutMs) || {ok, {Handle, _}} <- [hstreamdb_consuming:consumer_of(Process)]],
     try
         gen_server:stop(Process, normal, TimeoutMs)
     catch

@@ -5,7 +5,7 @@
 
 -include("hstreamdb_deadlines.hrl").
 
--export([suite/1, new/2, new/3, append/2, start/3, finish/1, await/1, assert_quiet/1, read/3, dead_letters/2]).
+-export([suite/1, new/2, new/3, jobs/2, append/2, start/3, finish/1, await/1, assert_quiet/1, read/3, dead_letters/2]).
 -export([init/1, handle_record/2]).
 
 init(Function) -> {ok, Function}.
@@ -43,6 +43,13 @@ new(Url, ClientOptions, Settings) ->
     [ok = hstreamdb:create_stream(Client, Stream) || Stream <- [Name, Dead]],
     Defaults = #{offset => earliest, max_deliveries => 5, dead_letter_stream => Dead},
     ok = hstreamdb:create_subscription(Client, Name, Name, maps:merge(Defaults, Settings)),
+    #{client => Client, name => Name, dead => Dead}.
+
+%% Like `new/3', for a job queue that makes one attempt.
+jobs(Url, ClientOptions) ->
+    Name = list_to_binary(hstreamdb_server:unique("jobs")),
+    {ok, Client} = hstreamdb:connect(Url, ClientOptions),
+    {ok, #{dead_letter_stream := Dead}} = hstreamdb:create_queue(Client, Name, #{max_deliveries => 1}),
     #{client => Client, name => Name, dead => Dead}.
 
 %% Appends one batch.

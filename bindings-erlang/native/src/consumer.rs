@@ -2,7 +2,7 @@
 
 use crate::{
     client::{ClientResource, Native},
-    errors::{error_map, error_term},
+    errors::{error_map_with, error_term, error_term_with},
     ids::{id_from, ids_from},
     listener::ListenerSender,
     maps::map,
@@ -30,7 +30,7 @@ use std::{
 mod atoms {
     rustler::atoms! {
         ok, normal, hstreamdb_records, hstreamdb_event, hstreamdb_closed, consumer, handle, records, shard_id,
-        redelivered, count, delivery_count, is_last_attempt, codec, undefined, busy
+        redelivered, count, delivery_count, is_last_attempt, codec, busy
     }
 }
 
@@ -40,8 +40,13 @@ const ORPHAN_STOP: Duration = Duration::from_secs(5);
 const MAX_SMALL_IDS: usize = 1000;
 const MAX_CONSECUTIVE_IDS: usize = 10_000;
 
-/// A consumer on the Erlang heap; empty until it has started.
-pub struct ConsumerResource(OnceLock<Consumer>);
+/// A consumer on the Erlang heap.
+pub struct ConsumerResource {
+    /// Empty until the consumer has started.
+    consumer: OnceLock<Consumer>,
+    /// The client's atom for an absent value.
+    pub absent: Atom,
+}
 
 #[rustler::resource_impl]
 impl Resource for ConsumerResource {
@@ -58,25 +63,25 @@ impl Resource for ConsumerResource {
 
 impl ConsumerResource {
     /// Creates a resource that monitors the calling process. Its exit stops the consumer, even during the start.
-    pub fn owned_by(env: Env<'_>) -> ResourceArc<Self> {
-        let resource = ResourceArc::new(ConsumerResource(OnceLock::new()));
+    pub fn owned_by(env: Env<'_>, absent: Atom) -> ResourceArc<Self> {
+        let resource = ResourceArc::new(ConsumerResource { consumer: OnceLock::new(), absent });
         let _ = resource.monitor(Some(env), &env.pid());
         resource
     }
 
     pub fn started(&self, consumer: Consumer) {
-        let _ = self.0.set(consumer);
+        let _ = self.consumer.set(consumer);
     }
 
     pub fn stop_in_background(&self) {
-        if let (Some(consumer), Ok(runtime)) = (self.0.get(), runtime()) {
+        if let (Some(consumer), Ok(runtime)) = (self.consumer.get(), runtime()) {
             runtime.spawn(&CancelToken::new(), consumer.stop(ORPHAN_STOP), |_: Result<_>| ());
         }
     }
 
     fn get(&self) -> Result<Consumer> {
         let missing = || Error::new(ErrorKind::Closed, "use consumer").with_message("it has not started");
-        self.0.get().cloned().ok_or_else(missing)
+        self.consumer.get().cloned().ok_or_else(missing)
     }
 }
 
@@ -132,14 +137,17 @@ impl Owner {
         let ids = batch.ids().get(part.clone()).unwrap_or_default().to_vec();
         let handle = ResourceArc::new(BatchResource { ids, delivery: bindings::delivery_number(batch) });
         let count = part.len();
-        let deliveries = delivery_count(env, batch.delivery_count());
+        let absent = self.native.absent;
+        let deliveries = delivery_count(env, batch.delivery_count(), absent);
+        let [native, elixir_nil] = self.native.pairs(env);
         let last = last_attempt(env, batch.is_last_attempt());
         let codec = self.codec.as_ref().and_then(|codec| env.binary_to_term(codec));
         let shared = [
             Some(deliveries),
             Some(last),
             codec.map(|(codec, _)| (atoms::codec(), codec)),
-            self.native.pair(env),
+            native,
+            elixir_nil,
         ];
         let records = part_terms(env, batch, part, &shared);
         let pairs = [
@@ -148,7 +156,7 @@ impl Owner {
             // A batch that cannot be decoded has an error here. It can still be acknowledged.
             (
                 atoms::records(),
-                records.map_or_else(|error| error_term(env, &error), |terms| terms.encode(env)),
+                records.map_or_else(|error| error_term_with(env, &error, absent), |terms| terms.encode(env)),
             ),
             (atoms::shard_id(), batch.shard_id().encode(env)),
             (atoms::redelivered(), batch.is_redelivered().encode(env)),
@@ -167,15 +175,18 @@ impl Owner {
 
     fn closed(&self, reason: Option<&Error>) {
         self.notify(|env, consumer| {
-            let reason = reason.map_or_else(|| atoms::normal().encode(env), |error| error_map(env, error));
+            let reason = reason.map_or_else(
+                || atoms::normal().encode(env),
+                |error| error_map_with(env, error, self.native.absent),
+            );
             (atoms::hstreamdb_closed(), consumer, reason).encode(env)
         });
     }
 }
 
 /// The pair `delivery_count` of a record or a batch.
-pub fn delivery_count(env: Env<'_>, count: Option<u32>) -> (Atom, Term<'_>) {
-    (atoms::delivery_count(), count.map_or_else(|| atoms::undefined().encode(env), |count| count.encode(env)))
+pub fn delivery_count(env: Env<'_>, count: Option<u32>, absent: Atom) -> (Atom, Term<'_>) {
+    (atoms::delivery_count(), count.map_or_else(|| absent.encode(env), |count| count.encode(env)))
 }
 
 /// The pair `is_last_attempt` of a record or a batch.
@@ -273,7 +284,7 @@ where
         Ok(runtime) => runtime,
         Err(error) => return error_term(env, &error),
     };
-    let resource = ConsumerResource::owned_by(env);
+    let resource = ConsumerResource::owned_by(env, native.absent);
     let (reply, tag) = Reply::new(env);
     let codec = (!codec.is_empty()).then(|| codec.into());
     let begun =
@@ -353,7 +364,7 @@ fn nacks_by_default(consumer: ResourceArc<ConsumerResource>) -> bool {
 /// Returns the delay from `nack_backoff_ms` after this many deliveries, or `nil` if the option is 0.
 #[rustler::nif]
 fn nack_delay_ms(consumer: ResourceArc<ConsumerResource>, delivery_count: u32) -> Option<u64> {
-    handlers::nack_delay(consumer.0.get()?, delivery_count).map(|delay| delay.as_millis() as u64)
+    handlers::nack_delay(consumer.consumer.get()?, delivery_count).map(|delay| delay.as_millis() as u64)
 }
 
 /// Sets the demand to `batches`; -1 means unlimited.
@@ -519,6 +530,15 @@ fn stop_delivery<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>) -> T
 fn drain<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, timeout_ms: u64) -> Term<'a> {
     with_consumer(env, &consumer, |consumer| {
         consumer.drain(Duration::from_millis(timeout_ms));
+        Ok(())
+    })
+}
+
+/// Announces that the VM halts after `timeout_ms`, whatever timeout the consumer's stop will have.
+#[rustler::nif]
+fn expect_exit<'a>(env: Env<'a>, consumer: ResourceArc<ConsumerResource>, timeout_ms: u64) -> Term<'a> {
+    with_consumer(env, &consumer, |consumer| {
+        handlers::expect_exit(consumer, Duration::from_millis(timeout_ms));
         Ok(())
     })
 }

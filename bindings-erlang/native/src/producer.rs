@@ -17,7 +17,7 @@ use hstreamdb::{
     AppendOutcome, Completion, Error, ErrorKind, Posted, Producer,
     bindings::{self, AppendOptions, RecordView, post_batch, post_views},
 };
-use rustler::{Encoder, Env, Resource, ResourceArc, Term};
+use rustler::{Atom, Encoder, Env, Resource, ResourceArc, Term};
 use std::{
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Duration,
@@ -40,6 +40,8 @@ pub struct ProducerResource {
     unconfirmed: Unconfirmed,
     /// The client's option `native`.
     is_native: bool,
+    /// The client's atom for an absent value.
+    pub absent: Atom,
 }
 
 #[rustler::resource_impl]
@@ -82,6 +84,7 @@ fn producer<'a>(
     reports: Term<'a>,
     results: Term<'a>,
 ) -> Term<'a> {
+    let absent = client.2.absent;
     let client = client.0.clone();
     let options = options_from(options);
     let reports = ListenerSender::from_term(reports);
@@ -101,6 +104,7 @@ fn producer<'a>(
             large: AtomicUsize::new(0),
             unconfirmed: Unconfirmed::default(),
             is_native,
+            absent,
         };
         (atoms::ok(), ResourceArc::new(resource)).encode(env)
     })
@@ -121,7 +125,7 @@ fn append<'a>(
     asks: bool,
 ) -> Term<'a> {
     let posted = producer.with_small(env, records, |records| {
-        post(env, asks, |done| post_views(&producer.producer, records, done))
+        post(env, producer.absent, asks, |done| post_views(&producer.producer, records, done))
     });
     match posted {
         Ok(posted) => posted,
@@ -145,7 +149,9 @@ fn append_large<'a>(
 ) -> Term<'a> {
     let mut budget = Budget::UNLIMITED;
     let posted = with_plain_records(records, &mut budget, |records| {
-        producer.post_large(|| post(env, asks, |done| post_views(&producer.producer, records, done)))
+        producer.post_large(|| {
+            post(env, producer.absent, asks, |done| post_views(&producer.producer, records, done))
+        })
     });
     posted.unwrap_or_else(|_| atoms::not_plain().encode(env))
 }
@@ -171,7 +177,7 @@ fn append_converted<'a>(
     let is_tracked = !sequences.is_empty() && bindings::check_running(&producer.producer).is_ok();
     let tracked = is_tracked.then(|| sequences.clone());
     producer.post_large(|| {
-        post(env, asks, |done| {
+        post(env, producer.absent, asks, |done| {
             let done = match tracked {
                 Some(numbers) => producer.unconfirmed.track(numbers, done),
                 None => done,
@@ -181,9 +187,10 @@ fn append_converted<'a>(
     })
 }
 
-fn post<'a>(env: Env<'a>, asks: bool, post: impl FnOnce(Completion) -> Posted) -> Term<'a> {
+fn post<'a>(env: Env<'a>, absent: Atom, asks: bool, post: impl FnOnce(Completion) -> Posted) -> Term<'a> {
     let reply = Reply::kept();
     let tag = reply.tag();
+    let _ = tag.absent.set(absent);
     let posted = post(answer(reply, !asks));
     match posted.accepted() {
         // The reply has the same error, and the caller does not wait for it.

@@ -20,13 +20,13 @@ mod atoms {
 }
 
 /// A reader on the Erlang heap; it ends with its last reference.
-pub struct ReaderResource(CancelSafe<Reader>, Native);
+pub struct ReaderResource(CancelSafe<Reader>, pub Native);
 
 #[rustler::resource_impl]
 impl Resource for ReaderResource {}
 
 /// A polled, server-side reader.
-pub struct PolledResource(CancelSafe<PolledReader>, Native);
+pub struct PolledResource(CancelSafe<PolledReader>, pub Native);
 
 #[rustler::resource_impl]
 impl Resource for PolledResource {}

@@ -9,7 +9,7 @@ use hstreamdb::{
     bindings::{CallFailures, CancelToken, PendingDelivery, Runtime, RuntimeOptions},
 };
 use parking_lot::Mutex;
-use rustler::{Encoder, Env, LocalPid, OwnedBinary, Resource, ResourceArc, Term};
+use rustler::{Atom, Encoder, Env, LocalPid, OwnedBinary, Resource, ResourceArc, Term};
 use std::{
     future::Future,
     sync::{Arc, OnceLock},
@@ -73,6 +73,8 @@ pub struct Pending {
     pub failures: CallFailures,
     /// The handle for withdrawing an append.
     pub posted: OnceLock<Posted>,
+    /// The atom for an absent value in the error of an append.
+    pub absent: OnceLock<Atom>,
 }
 
 #[rustler::resource_impl]
@@ -84,6 +86,7 @@ impl Pending {
             state: Mutex::new(state),
             failures: CallFailures::default(),
             posted: OnceLock::new(),
+            absent: OnceLock::new(),
         })
     }
 

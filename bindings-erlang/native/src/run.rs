@@ -52,7 +52,7 @@ fn run<'a>(
         let handling = set_all(RunOptions::new(), handling, |to, name, value| to.set(name, value))?;
         let rules = ProcessRules::of(&handling, per_record && holds_keys(&client, &handling));
         let handling = rules.apply_to(with_reported_calls(handling));
-        // A stop kills the calls of workers, but not those of the consumer's own process.
+        // A stop kills the calls of other processes, but not those that run in the owner.
         let has_workers = watchdog.is_some_and(|(_, workers, _)| workers > 0);
         let handling = if has_workers { handling } else { with_lasting_calls(handling, false) };
         let builder = client.consumer(&subscription);
@@ -64,7 +64,13 @@ fn run<'a>(
             .await?;
         let running = consumer.clone();
         let watchdog = watchdog.map(|(process, workers, has_on_failure)| {
-            Arc::new(Watchdog { process, workers, has_on_failure, consumer: consumer.clone() })
+            Arc::new(Watchdog {
+                process,
+                owner: owner.process,
+                workers,
+                has_on_failure,
+                consumer: consumer.clone(),
+            })
         });
         let caller = Arc::new(Caller { owner, rules, watchdog });
         runtime()?.spawn_detached(async move {
@@ -101,15 +107,16 @@ async fn run_records(consumer: &Consumer, options: RunOptions, caller: Arc<Calle
         let is_last = context.is_last_attempt();
         let is_large = record.key.len() + record.payload.len() > MAX_SMALL_BYTES;
         Arc::clone(&caller).call(context, is_large, move |owner, env, consumer| {
-            let native = owner.native.pair(env);
+            let [native, elixir_nil] = owner.native.pairs(env);
             record_term(
                 env,
                 &record,
                 &[
                     Some((atoms::consumer(), consumer)),
-                    Some(delivery_count(env, count)),
+                    Some(delivery_count(env, count, owner.native.absent)),
                     Some(last_attempt(env, is_last)),
                     native,
+                    elixir_nil,
                 ],
             )
         })

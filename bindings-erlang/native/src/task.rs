@@ -29,7 +29,9 @@ mod atoms {
 /// The process that kills overdue handlers, which a NIF cannot do.
 pub struct Watchdog {
     pub process: LocalPid,
-    /// The number of workers. With 0, the handlers run in the process that owns the consumer.
+    /// The process that owns the consumer.
+    pub owner: LocalPid,
+    /// The number of workers. With 0, a call runs in the owner, unless it has its own process.
     pub workers: usize,
     pub has_on_failure: bool,
     pub consumer: Consumer,
@@ -139,7 +141,7 @@ impl AwaitedTask {
                 return matches!(*progress, Progress::Overdue(_));
             }
         };
-        if watchdog.workers == 0 {
+        if handler == watchdog.owner {
             watchdog.consumer.stop_delivery();
         }
         let kept = (!waits).then(|| handlers::keep_call(&self.call.context));
@@ -154,10 +156,15 @@ impl AwaitedTask {
         true
     }
 
+    /// Whether the call is running in a process that its consumer can do without.
+    fn runs_apart(&self, watchdog: &Watchdog) -> bool {
+        matches!(*self.call.progress.lock(), Progress::Running(_, handler) if handler != watchdog.owner)
+    }
+
     /// Kills a handler that has timed out. The watchdog logs the failure, with the stack trace.
     fn time_out(&self, watchdog: &Watchdog, cause: Cause) -> bool {
-        // Without workers, no process is left to call `on_failure`.
-        let waits = watchdog.has_on_failure && watchdog.workers > 0;
+        // If the owner is killed, no process is left to call `on_failure`.
+        let waits = watchdog.has_on_failure && self.runs_apart(watchdog);
         let step = if waits {
             Some("on_failure decides".to_owned())
         } else {
@@ -184,7 +191,9 @@ impl Future for AwaitedTask {
         if handlers::cancellation(context) != Some(Cancellation::Timeout) {
             return Poll::Pending;
         }
-        let is_sole_worker = self.watchdog.as_ref().is_some_and(|watchdog| watchdog.workers == 1);
+        let is_sole_worker = self.watchdog.as_ref().is_some_and(|watchdog| {
+            watchdog.workers == 1 || (watchdog.workers == 0 && self.runs_apart(watchdog))
+        });
         let is_last_try = handlers::exceeded_limit(context) == "max_ack_extension_ms";
         let cause = if is_sole_worker && is_last_try { Cause::Killed } else { Cause::Failed };
         if self.watchdog.as_ref().is_some_and(|watchdog| self.time_out(watchdog, cause)) {
@@ -197,9 +206,9 @@ impl Future for AwaitedTask {
 }
 
 impl Drop for AwaitedTask {
-    /// A stop has timed out. Without workers, the owner's supervisor decides how long the handler may still run.
+    /// A stop has timed out. If the owner runs the handler, its supervisor decides how long that may go on.
     fn drop(&mut self) {
-        if let Some(watchdog) = self.watchdog.as_ref().filter(|watchdog| watchdog.workers > 0) {
+        if let Some(watchdog) = self.watchdog.as_ref().filter(|watchdog| self.runs_apart(watchdog)) {
             self.kill(watchdog, None, Cause::Failed, false);
         }
     }
@@ -224,6 +233,13 @@ fn begin_call(env: Env<'_>, task: ResourceArc<Task>) -> bool {
         other => *progress = other,
     }
     false
+}
+
+/// Notes that the call gets its own process, which a stop can kill at its timeout.
+#[rustler::nif]
+fn mark_endable(task: ResourceArc<Task>) -> Atom {
+    handlers::mark_endable(&task.0.context);
+    atoms::ok()
 }
 
 /// Ends a call. The core acknowledges its records, unless the handler has nacked or rejected them.

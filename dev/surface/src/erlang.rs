@@ -236,7 +236,7 @@ fn shape_type(shape: Shape) -> String {
         Shape::RecordId => "#record_id{}".into(),
         Shape::Error => "error()".into(),
         Shape::Row => "row()".into(),
-        Shape::Optional(of) => format!("{} | undefined", shape_type(*of)),
+        Shape::Optional(of) => format!("{} | absent()", shape_type(*of)),
         Shape::List(of) => format!("[{}]", shape_type(*of)),
         Shape::Map(name, value) => format!("#{{{} => {}}}", shape_type(*name), shape_type(*value)),
         Shape::Struct(spec) => format!("{}()", type_name(spec)),

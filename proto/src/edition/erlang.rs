@@ -14,7 +14,7 @@ pub(super) static E2028: &[Entry] = &[
         scope: Scope::Erlang,
         option: "elixir_nil",
         value: "true",
-        with: "With `native: :elixir`, an absent value is `nil` in management results and errors too.",
+        with: "With `native: :elixir`, an absent value is `nil` in management results, errors and events too.",
         without: "There it is `:undefined`.",
     },
 ];
