@@ -8,7 +8,7 @@ interface Event {
   amount: number
 }
 
-const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570', { edition: 2027 })
+const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570', { edition: 2028 })
 await client.createQueue('events', { orderByKey: true })
 const consumer = await client.consumer('events')
 consumer.on('reconnecting', ({ error }) => console.error(`connection lost: ${error.message}`))

@@ -1,5 +1,5 @@
 /**
- * HStreamDB client. Start with {@link connect} and the option `edition: 2027`.
+ * HStreamDB client. Start with {@link connect} and the option `edition: 2028`.
  *
  * A new program needs these calls of {@link HStreamClient}:
  *
