@@ -26,6 +26,8 @@ mod pipe;
 mod progress;
 mod queue;
 mod read;
+#[cfg(test)]
+mod reference;
 mod retries;
 mod scrub;
 mod show;

@@ -25,7 +25,8 @@ pub(super) struct ClusterFlags {
     /// [default: none, a standalone node]
     #[arg(long, value_name = "HOST[:INTERNAL-PORT],...", env = "HSTREAM_SEED_NODES")]
     seed_nodes: Option<String>,
-    /// Host name or address advertised to other nodes [default: the advertised address]
+    /// Host name or address advertised to other nodes
+    /// [default: the address of the internal port, or the advertised address]
     #[arg(long, value_name = "HOST", env = "HSTREAM_GOSSIP_ADDRESS")]
     gossip_address: Option<String>,
     /// Cluster name; nodes with a different name are rejected [default: hstream]
@@ -34,7 +35,7 @@ pub(super) struct ClusterFlags {
     /// Bootstrap the cluster as soon as all seed nodes are up, without `hstream init`
     #[arg(long, value_name = "true|false", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     auto_init: Option<bool>,
-    /// Key that authenticates gossip: at least 16 bytes in hexadecimal or base64, the same on every node.
+    /// Key that authenticates gossip: 16 to 1024 bytes in hexadecimal or base64, the same on every node.
     /// Prefer the environment or a file to the command line [default: gossip is not authenticated]
     #[arg(long, value_name = "KEY", env = "HSTREAM_GOSSIP_KEY", hide_env_values = true)]
     gossip_key: Option<Secret>,

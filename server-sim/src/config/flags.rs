@@ -105,12 +105,13 @@ pub struct Arguments {
     #[arg(long, env = "HSTREAM_POSTGRES_ALLOW_PLAINTEXT", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) postgres_allow_plaintext: Option<bool>,
     /// Start a PostgreSQL session in the time zone that its client names when it connects, instead of UTC
+    /// [default: on with --edition]
     #[arg(long, env = "HSTREAM_POSTGRES_CLIENT_TIME_ZONE", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) postgres_client_time_zone: Option<bool>,
     /// Edition of the PostgreSQL sessions that do not set hstream.edition, such as 2028; --edition does not set it
     #[arg(long, value_name = "YEAR", env = "HSTREAM_POSTGRES_EDITION")]
     pub(super) postgres_edition: Option<u16>,
-    /// Host name or address advertised to clients [default: the bind address]
+    /// Host name or address advertised to clients; set it if you bind to 0.0.0.0 [default: the bind address]
     #[arg(long, env = "HSTREAM_ADVERTISED_ADDRESS")]
     pub(super) advertised_address: Option<String>,
     /// Additional listeners; a client of one is given the addresses with the same key
@@ -122,8 +123,8 @@ pub struct Arguments {
     /// Data directory, created if missing [default: hstream-data]
     #[arg(long, env = "HSTREAM_DATA_DIR")]
     pub(super) data_dir: Option<PathBuf>,
-    /// Name for data copied from a server that is still running, so that clients can tell the two apart
-    /// [default: none]
+    /// Name for data copied from a server that is still running, so that clients can tell the two apart; it also
+    /// pauses the connectors that would change the original's systems [default: none]
     #[arg(long, value_name = "NAME", env = "HSTREAM_COPY_NAME")]
     pub(super) copy_name: Option<String>,
     /// Id of this node [default: 1]
@@ -138,17 +139,17 @@ pub struct Arguments {
     #[command(flatten)]
     pub(super) io: ConnectorFlags,
     /// Run this many nodes in one process on one store, for development and tests; ports increase in steps of
-    /// 10
+    /// 10, and ids start at --server-id [default: 1]
     #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=64))]
     pub(super) nodes: Option<u32>,
     /// Maximum size of an encoded batch in bytes, at most 8 MiB [default: 1048576]
     #[arg(long, value_name = "BYTES")]
     pub(super) max_record_size: Option<u32>,
-    /// Maximum open connections; further connections are closed immediately [default: 10000]
+    /// Maximum open gRPC and PostgreSQL connections; further ones are closed immediately [default: 10000]
     #[arg(long, value_name = "NUMBER")]
     pub(super) max_connections: Option<u32>,
-    /// Memory that queries, caches and buffers share, such as 512MiB or 4GiB; a query that needs more fails
-    /// [default: the lowest limit of the cgroup, the rlimits and the machine]
+    /// Memory that queries, caches and buffers share, such as 4GiB and at least 128MiB; a query that needs more
+    /// fails [default: the lowest limit of the cgroup, the rlimits and the machine]
     #[arg(long, value_name = "SIZE", env = "HSTREAM_MEMORY_LIMIT")]
     pub(super) memory_limit: Option<MemorySize>,
     /// Maximum memory of one table, view or continuous query, from 16MiB to 32GiB [default: 2GiB]
@@ -160,13 +161,14 @@ pub struct Arguments {
     /// Pause the existing queries and views instead of starting them; RESUME QUERY continues each
     #[arg(long, env = "HSTREAM_PAUSE_QUERIES", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) pause_queries: Option<bool>,
-    /// Resume a query that was aborted for lack of memory once a node has room for it
+    /// Resume a query that was aborted for lack of memory once a node has room for it [default: on with --edition]
     #[arg(long, env = "HSTREAM_AUTO_RESUME_QUERIES", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) auto_resume_queries: Option<bool>,
     /// Pause the existing connectors instead of starting them; RESUME CONNECTOR continues each
     #[arg(long, env = "HSTREAM_PAUSE_CONNECTORS", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) pause_connectors: Option<bool>,
-    /// Count delayed records towards a subscription's max_unacked_records, so that a window of 1 keeps the order
+    /// Count delayed records, and those of lost sessions, towards a subscription's max_unacked_records, so that a
+    /// limit of 1 keeps the order; give it to every node
     #[arg(long, env = "HSTREAM_COUNT_DELAYED_RECORDS", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) count_delayed_records: Option<bool>,
     /// SQL dialect of statements without WITH (DIALECT = …): 2 is standard SQL, and 1 is the SQL of release
@@ -213,7 +215,7 @@ pub struct Arguments {
     /// Colour the log output [default: only on a terminal]
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) log_with_color: Option<bool>,
-    /// Log to this file instead of stderr
+    /// Log to this file instead of stderr; rotated files end in .1, .2 and so on
     #[arg(long, value_name = "FILE")]
     pub(super) file_log_path: Option<PathBuf>,
     /// Size at which the log file is rotated [default: 20971520]

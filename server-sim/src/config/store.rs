@@ -24,7 +24,8 @@ pub(super) struct StoreFlags {
         hide_env_values = true
     )]
     store: Option<Secret>,
-    /// Number of metadata replicas, 1 to 5 [default: 3, or 1 on a single NATS server]
+    /// Number of metadata replicas, 1 to 5, which is also the maximum for a stream
+    /// [default: 3, or 1 on a single NATS server]
     #[arg(long, value_name = "NUMBER", env = "HSTREAM_STORE_REPLICAS")]
     store_replicas: Option<usize>,
     /// Number of replicas of a new stream that does not specify one, 1 to 5 [default: same as the metadata]

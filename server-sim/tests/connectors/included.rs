@@ -56,6 +56,26 @@ async fn a_server_without_its_programs_names_the_missing_file() {
 }
 
 #[tokio::test]
+async fn the_manual_names_each_setting() {
+    let sources = ["postgresql", "mysql", "generator", "webhook"].map(|name| (ConnectorKind::Source, name));
+    let sinks = ["postgresql", "sqlite", "files", "s3", "http"].map(|name| (ConnectorKind::Sink, name));
+    let pages = files_below(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/connectors"));
+    let manual: String = pages.iter().map(|page| fs::read_to_string(page).unwrap()).collect();
+    let node = start(&[]).await;
+    let client = node.library().await;
+    let mut missing = Vec::new();
+    for (kind, target) in sources.into_iter().chain(sinks) {
+        let spec: Value = serde_json::from_str(&client.connector_spec(kind, target).await.unwrap()).unwrap();
+        for setting in spec["properties"].as_object().unwrap().keys() {
+            if !manual.contains(&format!("`{setting}`")) {
+                missing.push(format!("{setting} of {target}"));
+            }
+        }
+    }
+    assert_eq!(missing, Vec::<String>::new());
+}
+
+#[tokio::test]
 async fn a_registered_program_wins_and_its_connectors_never_become_included() {
     let flags = registered_sink("blackhole");
     let mut node = IoNode::start_with(Store::Embedded, &flags).await;

@@ -5,6 +5,7 @@
 //! - Fault injection for the network ([`Link`]) and for gRPC calls ([`RpcProxy`]), on TCP or in memory ([`net`]).
 //! - A checker that compares a recorded run with the delivery contract ([`history`]).
 //! - A check of the order of a crate's modules ([`modules`]).
+//! - The tables of flags and options in the manual ([`mod@reference`]).
 #![forbid(unsafe_code)]
 #![warn(missing_docs)]
 
@@ -21,6 +22,7 @@ mod poll;
 mod port;
 mod postgres;
 mod reaper;
+pub mod reference;
 mod rpc_proxy;
 pub mod sample;
 mod server;

@@ -6,4 +6,5 @@ pub mod credentials;
 mod deployment;
 mod documented;
 mod flags;
+mod reference;
 mod sandbox;
