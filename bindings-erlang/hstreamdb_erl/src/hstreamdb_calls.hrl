@@ -231,11 +231,11 @@
 
 -type blocking_record() :: #{
     id := #record_id{},
-    key := binary() | undefined,
+    key := binary() | absent(),
     state := binary(),
     attempts := integer(),
-    consumer := binary() | undefined,
-    due_ms := integer() | undefined,
+    consumer := binary() | absent(),
+    due_ms := integer() | absent(),
     held_back_records := integer()
 }.
 %% The record that holds a subscription up.
@@ -307,7 +307,7 @@
     name := binary(),
     tables := [table_health()],
     warnings := [binary()],
-    retry := connector_retry() | undefined,
+    retry := connector_retry() | absent(),
     config_warnings := [binary()]
 }.
 %% The problems of a connector that do not end its run.
@@ -324,7 +324,7 @@
     name := binary(),
     kind := binary(),
     target := binary(),
-    created_ms := integer() | undefined,
+    created_ms := integer() | absent(),
     state := binary(),
     config := binary(),
     offsets := [row()],
@@ -387,9 +387,9 @@
     subject := binary(),
     text := binary(),
     remedy := binary(),
-    command := binary() | undefined,
-    records := integer() | undefined,
-    bytes := integer() | undefined
+    command := binary() | absent(),
+    records := integer() | absent(),
+    bytes := integer() | absent()
 }.
 %% A condition that needs an operator.
 %% <ul>
@@ -420,11 +420,11 @@
 -type job_details() :: #{
     state := waiting | scheduled | running | dead | finished,
     id := #record_id{},
-    stage := binary() | undefined,
-    attempts := integer() | undefined,
-    due_ms := integer() | undefined,
-    worker := binary() | undefined,
-    reason := binary() | undefined
+    stage := binary() | absent(),
+    attempts := integer() | absent(),
+    due_ms := integer() | absent(),
+    worker := binary() | absent(),
+    reason := binary() | absent()
 }.
 %% The state of one job. A finished job has only its state and its id.
 %% <ul>
@@ -439,16 +439,16 @@
 
 -type job_info() :: #{
     id := #record_id{},
-    original_id := #record_id{} | undefined,
+    original_id := #record_id{} | absent(),
     stage := binary(),
-    key := binary() | undefined,
-    payload_preview := binary() | undefined,
+    key := binary() | absent(),
+    payload_preview := binary() | absent(),
     payload_bytes := integer(),
     attempts := integer(),
     appended_ms := integer(),
-    due_ms := integer() | undefined,
-    worker := binary() | undefined,
-    reason := binary() | undefined
+    due_ms := integer() | absent(),
+    worker := binary() | absent(),
+    reason := binary() | absent()
 }.
 %% A job in a list. Its key, preview and reason need the right to read its stream.
 %% <ul>
@@ -468,7 +468,7 @@
 
 -type job_page() :: #{
     jobs := [job_info()],
-    next_cursor := binary() | undefined
+    next_cursor := binary() | absent()
 }.
 %% A part of a list of jobs.
 %% <ul>
@@ -516,7 +516,7 @@
 
 -type producer_name() :: #{
     name := binary(),
-    last_sequence := non_neg_integer() | undefined,
+    last_sequence := non_neg_integer() | absent(),
     last_used_ms := integer(),
     is_expired := boolean()
 }.
@@ -532,7 +532,7 @@
 -type query_info() :: #{
     id := binary(),
     state := creating | running | aborted | paused | resuming | terminated | unknown,
-    created_ms := integer() | undefined,
+    created_ms := integer() | absent(),
     sql := binary(),
     sources := [binary()],
     result := binary(),
@@ -553,7 +553,7 @@
 
 -type queue_info() :: #{
     name := binary(),
-    dead_letter_stream := binary() | undefined,
+    dead_letter_stream := binary() | absent(),
     order_by_key := boolean(),
     max_deliveries := integer(),
     backoff_base_ms := integer(),
@@ -637,7 +637,7 @@
     shard_id := non_neg_integer(),
     records := integer(),
     unacked_records := integer(),
-    oldest_ms := integer() | undefined,
+    oldest_ms := integer() | absent(),
     is_estimate := boolean()
 }.
 %% The lag of a subscription in one shard.
@@ -665,10 +665,10 @@
     name := binary(),
     columns := [source_column()],
     sync_modes := [binary()],
-    sync_mode := binary() | undefined,
-    cursor := binary() | undefined,
+    sync_mode := binary() | absent(),
+    cursor := binary() | absent(),
     primary_key := [binary()],
-    target_stream := binary() | undefined,
+    target_stream := binary() | absent(),
     has_position := boolean()
 }.
 %% A stream that a source offers.
@@ -712,7 +712,7 @@
 
 -type storage_part() :: #{
     role := binary(),
-    stream := binary() | undefined,
+    stream := binary() | absent(),
     bytes := integer(),
     replicas := integer(),
     held_bytes := integer(),
@@ -730,7 +730,7 @@
 
 -type storage_usage() :: #{
     used_bytes := integer(),
-    free_bytes := integer() | undefined,
+    free_bytes := integer() | absent(),
     owners := [storage_owner()],
     other_bytes := integer(),
     is_estimate := boolean()
@@ -746,13 +746,13 @@
 
 -type stream_holder() :: #{
     kind := binary(),
-    name := binary() | undefined,
+    name := binary() | absent(),
     records := integer(),
     bytes := integer(),
-    oldest_ms := integer() | undefined,
-    scheduled_record := #record_id{} | undefined,
-    scheduled_ms := integer() | undefined,
-    cause := binary() | undefined
+    oldest_ms := integer() | absent(),
+    scheduled_record := #record_id{} | absent(),
+    scheduled_ms := integer() | absent(),
+    cause := binary() | absent()
 }.
 %% A reader that holds a stream's records.
 %% <ul>
@@ -771,7 +771,7 @@
     replication_factor := integer(),
     backlog_duration_secs := integer(),
     shard_count := integer(),
-    created_ms := integer() | undefined
+    created_ms := integer() | absent()
 }.
 %% The settings of a stream.
 %% <ul>
@@ -796,8 +796,8 @@
     backlog_duration_secs := integer(),
     retention_bytes := integer(),
     new_records_only := boolean(),
-    notice := binary() | undefined,
-    idempotency_window_secs := integer() | undefined
+    notice := binary() | absent(),
+    idempotency_window_secs := integer() | absent()
 }.
 %% The limits of a stream after a change.
 %% <ul>
@@ -817,9 +817,9 @@
     holders := [stream_holder()],
     held_bytes := integer(),
     held_bytes_above_limit := integer(),
-    earlier_records_expire_ms := integer() | undefined,
-    notice := binary() | undefined,
-    idempotency_window_secs := integer() | undefined
+    earlier_records_expire_ms := integer() | absent(),
+    notice := binary() | absent(),
+    idempotency_window_secs := integer() | absent()
 }.
 %% The size of a stream, and the readers that hold its records.
 %% <ul>
@@ -843,8 +843,8 @@
     ack_timeout_secs := integer(),
     max_unacked_records := integer(),
     offset := earliest | latest,
-    created_ms := integer() | undefined,
-    policy := subscription_policy() | undefined,
+    created_ms := integer() | absent(),
+    policy := subscription_policy() | absent(),
     checkpoints := #{non_neg_integer() => non_neg_integer()}
 }.
 %% The settings and the position of a subscription.
@@ -865,8 +865,8 @@
     ack_timeout_secs := integer(),
     max_unacked_records := integer(),
     offset := earliest | latest,
-    created_ms := integer() | undefined,
-    policy := subscription_policy() | undefined
+    created_ms := integer() | absent(),
+    policy := subscription_policy() | absent()
 }.
 %% The settings of a subscription.
 %% <ul>
@@ -882,7 +882,7 @@
 -type subscription_lag() :: #{
     records := integer(),
     unacked_records := integer(),
-    oldest_ms := integer() | undefined,
+    oldest_ms := integer() | absent(),
     is_estimate := boolean(),
     shards := [shard_lag()]
 }.
@@ -899,7 +899,7 @@
 -type subscription_policy() :: #{
     redeliver_on_disconnect := boolean(),
     max_deliveries := integer(),
-    dead_letter_stream := binary() | undefined,
+    dead_letter_stream := binary() | absent(),
     backoff_base_ms := integer(),
     backoff_max_ms := integer(),
     strict_order := boolean(),
@@ -941,26 +941,26 @@
 -type subscription_status() :: #{
     reasons := [binary()],
     summary := binary(),
-    blocking_record := blocking_record() | undefined,
+    blocking_record := blocking_record() | absent(),
     consumers := integer(),
     in_flight_records := integer(),
     waiting_records := integer(),
     delayed_records := integer(),
     held_back_records := integer(),
     rejected_records := integer(),
-    next_due_ms := integer() | undefined,
+    next_due_ms := integer() | absent(),
     is_window_full := boolean(),
     is_memory_full := boolean(),
     awaits_former_consumers := boolean(),
     dead_letters := integer(),
-    dead_letter_problem := binary() | undefined,
+    dead_letter_problem := binary() | absent(),
     is_estimate := boolean(),
     removed_unread_records := integer(),
     is_removed_unread_lower_bound := boolean(),
     scheduled_records := integer(),
-    next_scheduled_ms := integer() | undefined,
+    next_scheduled_ms := integer() | absent(),
     consumers_without_shard := integer(),
-    crashing_record := blocking_record() | undefined,
+    crashing_record := blocking_record() | absent(),
     lost_workers := integer(),
     failing_records := integer()
 }.
@@ -1015,7 +1015,7 @@
 -type view_info() :: #{
     id := binary(),
     state := creating | running | aborted | paused | resuming | terminated | unknown,
-    created_ms := integer() | undefined,
+    created_ms := integer() | absent(),
     sql := binary(),
     columns := [binary()],
     query := binary()
@@ -1038,8 +1038,8 @@ create_stream(Client, Name) -> create_stream(Client, Name, #{}).
 
 %% @doc Creates a stream.
 %%
-%% Options: `replication_factor', `backlog_duration_secs' (0 in edition 2027, otherwise 86400), `shard_count' (1),
-%% `retention_bytes' (0), `if_not_exists' (true in edition 2027, otherwise false), `idempotency_window_secs'.
+%% Options: `replication_factor', `backlog_duration_secs' (0 since edition 2027, otherwise 86400), `shard_count' (1),
+%% `retention_bytes' (0), `if_not_exists' (true since edition 2027, otherwise false), `idempotency_window_secs'.
 %%
 %% Errors: `already_exists'; `failed_precondition' if the stream may exist and has another number of shards;
 %% `invalid_argument' if the server rejects the name or an option; `unimplemented' if the server does not support one
@@ -1349,9 +1349,9 @@ create_subscription(Client, Subscription, Stream) -> create_subscription(Client,
 
 %% @doc Creates a subscription to a stream.
 %%
-%% Options: `ack_timeout_secs' (600), `max_unacked_records' (10000), `offset' (earliest in edition 2027, otherwise
+%% Options: `ack_timeout_secs' (600), `max_unacked_records' (10000), `offset' (earliest since edition 2027, otherwise
 %% latest), `redeliver_on_disconnect' (false), `max_deliveries' (0), `dead_letter_stream', `backoff_base_ms' (0),
-%% `backoff_max_ms' (0), `strict_order' (false), `shared' (false), `hold_records' (false), `if_not_exists' (true in
+%% `backoff_max_ms' (0), `strict_order' (false), `shared' (false), `hold_records' (false), `if_not_exists' (true since
 %% edition 2027, otherwise false).
 %%
 %% Errors: `already_exists'; `failed_precondition' if the stream does not exist, or the subscription may exist and has
@@ -1796,14 +1796,14 @@ execute_query(Client, Sql, Options) ->
     manage(Client, execute_query, [{sql, hstreamdb_term:text(Sql)}], named, Options).
 
 %% @equiv parse_sql(Client, Sql, #{})
--spec parse_sql(client(), text()) -> {ok, binary() | undefined} | {error, error()}.
+-spec parse_sql(client(), text()) -> {ok, binary() | absent()} | {error, error()}.
 parse_sql(Client, Sql) -> parse_sql(Client, Sql, #{}).
 
 %% @doc Returns the name that a `SELECT' reads from, without checking that it is a view. Returns no value if this
 %% client version does not know the kind of statement.
 %%
 %% Errors: `invalid_argument' if the statement is not a `SELECT … FROM'; `unimplemented'.
--spec parse_sql(client(), text(), options()) -> {ok, binary() | undefined} | {error, error()}.
+-spec parse_sql(client(), text(), options()) -> {ok, binary() | absent()} | {error, error()}.
 parse_sql(Client, Sql, Options) ->
     manage(Client, parse_sql, [{sql, hstreamdb_term:text(Sql)}], named, Options).
 
@@ -2326,8 +2326,7 @@ get_stats_all_nodes(Client, Stats, Options) ->
     manage(Client, get_stats_all_nodes, [{stats, hstreamdb_term:texts(Stats)}], named, Options).
 
 %% @equiv stream_time_series(Client, Node, Rate, Stream, Intervals, #{})
--spec stream_time_series(client(), text(), text(), text(), [number()]) ->
-    {ok, [float()] | undefined} | {error, error()}.
+-spec stream_time_series(client(), text(), text(), text(), [number()]) -> {ok, [float()] | absent()} | {error, error()}.
 stream_time_series(Client, Node, Rate, Stream, Intervals) -> stream_time_series(Client, Node, Rate, Stream, Intervals, #{}).
 
 %% @doc Returns a per-second rate of a stream on one node, averaged over each of `intervals'. An interval is given in
@@ -2335,7 +2334,7 @@ stream_time_series(Client, Node, Rate, Stream, Intervals) -> stream_time_series(
 %%
 %% Errors: `invalid_argument' if the rate is unknown or an interval is too long.
 -spec stream_time_series(client(), text(), text(), text(), [number()], options()) ->
-    {ok, [float()] | undefined} | {error, error()}.
+    {ok, [float()] | absent()} | {error, error()}.
 stream_time_series(Client, Node, Rate, Stream, Intervals, Options) ->
     manage(
         Client,

@@ -46,12 +46,13 @@ class ClientOptions(TypedDict, total=False):
     # Compatibility
     urls: Union[Sequence[str], None]
     hosts: Union[Sequence[str], None]
-    #: Default: true in edition 2027, otherwise false.
+    #: Default: true since edition 2027, otherwise false.
     native: Union[bool, None]
-    #: Default: true in edition 2027, otherwise false.
+    #: Default: true since edition 2027, otherwise false.
     reconnect_after_fork: Union[bool, None]
-    #: Default: true in edition 2027, otherwise false.
+    #: Default: true since edition 2027, otherwise false.
     retry_first_append: Union[bool, None]
+    #: Default: true since edition 2028, otherwise false.
     retry_open: Union[bool, None]
     tls: Union[bool, None]
 
@@ -60,7 +61,7 @@ class ProducerOptions(TypedDict, total=False):
     when_full: Union[Literal["wait", "fail"], None]
     delivery_timeout_ms: Union[int, timedelta, None]
     name: Union[str, None]
-    #: Default: refuse in edition 2027, otherwise warn.
+    #: Default: refuse since edition 2027, otherwise warn.
     on_misfit: Union[Literal["warn", "refuse", "ignore"], None]
     convert: Union[bool, None]
     # Tuning
@@ -77,14 +78,14 @@ class ProducerOptions(TypedDict, total=False):
     retry_base_ms: Union[int, timedelta, None]
     retry_max_ms: Union[int, timedelta, None]
     # Compatibility
-    #: Default: true in edition 2027, otherwise false.
+    #: Default: true since edition 2027, otherwise false.
     flush_at_exit: Union[bool, None]
     allow_duplicates: Union[bool, None]
 
 class AppendOptions(TypedDict, total=False):
     compression: Union[Literal["none", "gzip", "zstd"], None]
     delivery_timeout_ms: Union[int, timedelta, None]
-    #: Default: refuse in edition 2027, otherwise warn.
+    #: Default: refuse since edition 2027, otherwise warn.
     on_misfit: Union[Literal["warn", "refuse", "ignore"], None]
     convert: Union[bool, None]
     # Tuning
@@ -106,24 +107,26 @@ class ConsumerOptions(TypedDict, total=False):
     reconnect_timeout_ms: Union[int, timedelta, None]
     probe_interval_ms: Union[int, timedelta, None]
     lease_ms: Union[int, timedelta, None]
-    #: Default: 1000 in edition 2027, otherwise 0.
+    #: Default: 1000 since edition 2027, otherwise 0.
     nack_backoff_ms: Union[int, timedelta, None]
     auto_extend_ms: Union[int, timedelta, None]
     # Compatibility
-    #: Default: true in edition 2027, otherwise false.
+    #: Default: true since edition 2027, otherwise false.
     redeliver_on_lease_end: Union[bool, None]
     subscription_span_names: Union[bool, None]
 
 class HandlerOptions(TypedDict, total=False):
     concurrency: Union[int, None]
     ordered: Union[bool, None]
-    #: Default: auto in edition 2027, otherwise shard.
+    #: Default: auto since edition 2027, otherwise shard.
     order_by: Union[Literal["shard", "key", "auto"], None]
     batch_max_records: Union[int, None]
     batch_max_bytes: Union[int, None]
     batch_max_wait_ms: Union[int, timedelta, None]
     retries: Union[int, None]
-    #: Default: nack in edition 2027, otherwise skip.
+    #: Default: 120000 since edition 2028, otherwise 0.
+    hold_key_ms: Union[int, timedelta, None]
+    #: Default: nack since edition 2027, otherwise skip.
     on_error: Union[Literal["skip", "acknowledge", "stop", "nack", "reject"], None]
     call_timeout_ms: Union[int, timedelta, None]
     until_caught_up: Union[bool, None]
@@ -138,10 +141,12 @@ class HandlerOptions(TypedDict, total=False):
     rerun_abandoned: Union[bool, None]
     stop_timeout_ms: Union[int, timedelta, None]
     # Compatibility
-    #: Default: nack in edition 2027, otherwise acknowledge.
+    #: Default: nack since edition 2027, otherwise acknowledge.
     on_unreadable: Union[Literal["acknowledge", "skip", "stop", "nack", "reject"], None]
     expect: Union[Literal["any", "raw", "hrecord"], None]
-    #: Default: true in edition 2027, otherwise false.
+    #: Default: true since edition 2028, otherwise false.
+    stop_lets_jobs_finish: Union[bool, None]
+    #: Default: true since edition 2027, otherwise false.
     stop_waits_for_calls: Union[bool, None]
 
 class ReaderOptions(TypedDict, total=False):
@@ -165,17 +170,17 @@ class PolledReaderOptions(TypedDict, total=False):
 
 class StreamOptions(TypedDict, total=False):
     replication_factor: Union[int, None]
-    #: Default: 0 in edition 2027, otherwise 86400.
+    #: Default: 0 since edition 2027, otherwise 86400.
     backlog_duration_secs: Union[int, timedelta, None]
     shard_count: Union[int, None]
     retention_bytes: Union[int, None]
-    #: Default: true in edition 2027, otherwise false.
+    #: Default: true since edition 2027, otherwise false.
     exist_ok: Union[bool, None]
     idempotency_window_secs: Union[int, timedelta, None]
 
 class SubscriptionOptions(TypedDict, total=False):
     ack_timeout_secs: Union[int, timedelta, None]
-    #: Default: earliest in edition 2027, otherwise latest.
+    #: Default: earliest since edition 2027, otherwise latest.
     offset: Union[Literal["earliest", "latest"], None]
     max_deliveries: Union[int, None]
     dead_letter_stream: Union[str, None]
@@ -184,7 +189,7 @@ class SubscriptionOptions(TypedDict, total=False):
     strict_order: Union[bool, None]
     shared: Union[bool, None]
     hold_records: Union[bool, None]
-    #: Default: true in edition 2027, otherwise false.
+    #: Default: true since edition 2027, otherwise false.
     exist_ok: Union[bool, None]
     # Tuning
     max_unacked_records: Union[int, None]

@@ -21,12 +21,12 @@ impl ClientBase {
     /// - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
     ///   servers keep one.
     /// - `backlog_duration_secs`: Retention time: how long the server keeps records. 0: no limit. Default:
-    ///   0 in edition 2027, otherwise 86400.
+    ///   0 since edition 2027, otherwise 86400.
     /// - `shard_count=1`: Number of shards. Each shard stores the records of one range of key hashes.
     /// - `retention_bytes=0`: Size of the whole stream above which its oldest records are deleted. 0: no
     ///   limit. Requires server support.
     /// - `exist_ok`: Succeed if the stream exists, and leave it unchanged. If a given shard_count differs,
-    ///   the call fails. If another given option differs, the client logs a warning. Default: True in
+    ///   the call fails. If another given option differs, the client logs a warning. Default: True since
     ///   edition 2027, otherwise False.
     /// - `idempotency_window_secs`: Time for which the stream remembers an idempotency key; at most the
     ///   retention time. Default: 120. Requires server support.
@@ -394,8 +394,8 @@ impl ClientBase {
     /// - `ack_timeout_secs=600`: If a delivered record is not acknowledged within this time, the server
     ///   redelivers it.
     /// - `offset`: Start position of a new subscription. earliest: the oldest record of the stream; latest:
-    ///   the next record that is appended. Default: "earliest" in edition 2027, otherwise "latest". One of
-    ///   `"earliest"`, `"latest"`.
+    ///   the next record that is appended. Default: "earliest" since edition 2027, otherwise "latest". One
+    ///   of `"earliest"`, `"latest"`.
     /// - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
     ///   record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
     /// - `dead_letter_stream`: Stream for records that are rejected or have reached max_deliveries. It must
@@ -416,7 +416,7 @@ impl ClientBase {
     ///   support, and the right to manage the stream.
     /// - `exist_ok`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a given
     ///   strict_order or shared, differs, the call fails. If another given option differs, the client logs
-    ///   a warning. Default: True in edition 2027, otherwise False.
+    ///   a warning. Default: True since edition 2027, otherwise False.
     /// - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
     ///   consumers. The server splits larger batches. 0: nothing is delivered.
     /// - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
