@@ -47,7 +47,7 @@
 {{- end -}}
 {{- range $key, $instead := dict
     "id" "the number of the pod" "bind-address" "bindAddress" "port" "6570" "internal-port" "6571" "http-port" "6572" "http-address" "bindAddress"
-    "http-hosts" "httpHosts" "postgres-port" "postgres.enabled" "postgres-address" "bindAddress" "postgres-allow-plaintext" "postgres.allowPlaintext"
+    "http-hosts" "httpHosts" "postgres-port" "postgres.enabled" "postgres-edition" "postgres.edition" "postgres-address" "bindAddress" "postgres-allow-plaintext" "postgres.allowPlaintext"
     "advertised-address" "the name of the pod" "gossip-address" "the address of the pod" "seed-nodes" "replicaCount"
     "gossip-key" "existingSecret" "gossip-key-path" "existingSecret" "tokens" "tokens.secret" "token-path" "tokens.secret"
     "enable-tls" "tls.secret" "tls-key-path" "tls.secret" "tls-cert-path" "tls.secret" "tls-ca-path" "tls.clientCertificates"
