@@ -4,6 +4,7 @@
 //! records in either direction.
 
 use super::attempt::AttemptError;
+use super::consumers::Consumers;
 use super::credentials::Credentials;
 use super::failure::{ApiError, ApiFailure, NoResponse};
 use super::log::LogConnections;
@@ -43,6 +44,8 @@ pub(crate) struct Connection {
     /// For metadata.
     client: Client,
     context: jetstream::Context,
+    /// The metadata's consumers, which thus never wait behind those of the log.
+    pub(crate) consumers: Consumers,
     /// For records.
     log: LogConnections,
     url: StoreUrl,
@@ -91,6 +94,7 @@ impl Connection {
         let log = LogConnections { writes: jetstream::new(appends), reads };
         let context = jetstream::new(client.clone());
         Ok(Arc::new(Connection {
+            consumers: Consumers::new(client.clone()),
             client,
             context,
             log,

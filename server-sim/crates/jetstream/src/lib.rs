@@ -6,7 +6,8 @@
 //! | `opening` | opens and closes the store |
 //! | `connection`, `credentials` | the connections to the servers; login with a credentials file |
 //! | `checks`, `metadata_check`, `attempt`, `open_error` | start-up checks and their errors |
-//! | `backoff`, `hedging`, `failure` | retry delays, hedged requests and request failures |
+//! | `backoff`, `failure` | retry delays and request failures |
+//! | `consumers` | creates consumers at a pace that the servers can follow |
 //! | `account`, `payload_limit`, `inventory` | the limits of the NATS account; the NATS streams of the store |
 //! | `space` | checks that a restore or additional replicas fit |
 //! | `lowering` | removes added replicas without a node |
@@ -24,9 +25,9 @@ mod backoff;
 pub mod backup;
 mod checks;
 pub(crate) mod connection;
+mod consumers;
 mod credentials;
 mod failure;
-mod hedging;
 mod inventory;
 pub mod log;
 mod lowering;

@@ -37,7 +37,7 @@ pub(crate) async fn check_bucket(connection: &Connection) -> Result<(), AttemptE
 
 /// Whether no replica has a message. The leader's replica may be the only one that has lost them.
 async fn is_empty_everywhere(connection: &Connection, bucket: &str) -> Result<bool, AttemptError> {
-    let replicas = Replicas::new(connection.client().clone(), bucket.to_owned(), connection.timeout());
+    let replicas = Replicas::new(connection.consumers.clone(), bucket.to_owned(), connection.timeout());
     let listing = replicas.last_of_each_on_all(&Selection::headers(">", Start::LastOfEachSubject)).await;
     let listing = listing.map_err(|error| AttemptError::Again(error.to_string()))?;
     Ok(listing.into_newest().is_empty())

@@ -11,7 +11,7 @@ use crate::log::responses::unreachable;
 use hstream_store::Result;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
 /// The replicas remove an expired or purged message within this time of each other. NATS expires messages in steps of
 /// 250 ms.
@@ -52,7 +52,7 @@ impl Replicas {
         let mut longer = Vec::new();
         while placement.taken.len() < earlier.copies {
             let limit = if longer.is_empty() { FIRST_TIMEOUT } else { FURTHER_TIMEOUT };
-            let Ok(walk) = timeout(limit, placement.next()).await else {
+            let Some(walk) = self.pacer().timeout(limit, placement.next()).await else {
                 if longer.is_empty() {
                     return Err(unreachable(&what, "no follower answers"));
                 }
@@ -63,10 +63,10 @@ impl Replicas {
                 return Err(unreachable(&what, "the leader has changed"));
             }
             let added = now.last_seq.saturating_sub(earlier.last_seq);
-            if walk.selected <= earlier.messages + added {
+            if walk.selected() <= earlier.messages + added {
                 return Ok(Vec::new());
             }
-            longer.push(walk.peer.clone());
+            longer.push(walk.peer().to_owned());
         }
         longer.sort();
         Ok(longer)

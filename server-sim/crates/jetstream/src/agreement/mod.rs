@@ -30,13 +30,14 @@ pub(crate) use listing::Listing;
 pub(crate) use merge::{Merge, PeerSet};
 #[cfg(test)]
 pub(crate) use walk::Step;
-pub(crate) use walk::{ReplicaMessage, Selection, Start, consumer_peer};
+pub(crate) use walk::{ReplicaMessage, Selection, Start};
 
 use crate::backoff::{REQUEST_BACKOFF, back_off};
+use crate::consumers::{Consumers, Pacer};
 use crate::log::replica_status::ReplicaStatus;
 use crate::log::responses::{ApiFailure, parse_response, unreachable};
+use async_nats::Request;
 use async_nats::connection::State;
-use async_nats::{Client, Request};
 use hstream_store::Result;
 use serde_json::{Map, Value, json};
 use std::sync::Arc;
@@ -44,7 +45,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use survey::{Quorum, Survey};
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 /// Timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
@@ -54,9 +55,9 @@ const MAX_CONCURRENT_LOOKUPS: usize = 2;
 /// The replicas of one stream.
 #[derive(Debug)]
 pub(crate) struct Replicas {
-    client: Client,
+    consumers: Consumers,
     stream: String,
-    /// How long a call waits for a leader, or for a sign of progress from a replica.
+    /// How long a call waits for a leader, or for a sign of progress from a replica. Slow servers get longer.
     timeout: Duration,
     /// When this node last moved the leadership. It is locked while the leader is being checked.
     moved: tokio::sync::Mutex<Option<Instant>>,
@@ -67,10 +68,10 @@ pub(crate) struct Replicas {
 }
 
 impl Replicas {
-    pub fn new(client: Client, stream: String, timeout: Duration) -> Replicas {
+    pub fn new(consumers: Consumers, stream: String, timeout: Duration) -> Replicas {
         let lookups = Semaphore::new(MAX_CONCURRENT_LOOKUPS);
         Replicas {
-            client,
+            consumers,
             stream,
             timeout,
             moved: tokio::sync::Mutex::default(),
@@ -173,17 +174,22 @@ impl Replicas {
         Ok(ReplicaStatus::of(&info))
     }
 
+    fn pacer(&self) -> &Pacer {
+        &self.consumers.pacer
+    }
+
     /// Calls the JetStream API about this stream once.
     async fn request(&self, verb: &str, body: &Value) -> Result<Map<String, Value>, ApiFailure> {
-        if self.client.connection_state() != State::Connected {
+        let client = &self.consumers.client;
+        if client.connection_state() != State::Connected {
             return Err(ApiFailure::Transient("there is no connection to the servers".into()));
         }
         let subject = format!("$JS.API.{verb}.{}", self.stream);
         let request = Request::new().payload(body.to_string().into()).timeout(None);
-        match timeout(REQUEST_TIMEOUT, self.client.send_request(subject, request)).await {
-            Ok(Ok(answer)) => parse_response(&answer),
-            Ok(Err(error)) => Err(ApiFailure::Transient(error.to_string())),
-            Err(_) => Err(ApiFailure::Transient("no answer in time".into())),
+        match self.pacer().timeout(REQUEST_TIMEOUT, client.send_request(subject, request)).await {
+            Some(Ok(answer)) => parse_response(&answer),
+            Some(Err(error)) => Err(ApiFailure::Transient(error.to_string())),
+            None => Err(ApiFailure::Transient("no answer in time".into())),
         }
     }
 }

@@ -12,7 +12,7 @@ use hstream_store::Result;
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::Instant;
 
 /// How long a survey waits for further replicas once it could do without them.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -113,7 +113,7 @@ impl<'a> Survey<'a> {
                     walks.push(step(walk));
                     continue;
                 }
-                () = sleep_until(deadline) => {
+                () = self.replicas.pacer().sleep_until(deadline) => {
                     if sufficient_since.is_some() {
                         return Ok(self.listing);
                     }
@@ -123,27 +123,27 @@ impl<'a> Survey<'a> {
             };
             let is_message = match step {
                 Ok(Step::Message(message)) => {
-                    self.listing.add(&walk.peer, message);
+                    self.listing.add(walk.peer(), message);
                     true
                 }
                 Ok(Step::Pause) => false,
                 Err(reason) => {
-                    failure = Some(format!("{}: {reason}", walk.peer));
+                    failure = Some(format!("{}: {reason}", walk.peer()));
                     // The next walk may land on this peer again.
-                    self.placement.taken.remove(&walk.peer);
+                    self.placement.taken.remove(walk.peer());
                     continue;
                 }
             };
-            if is_message && !self.behind.contains(&walk.peer) {
+            if is_message && !self.behind.contains(walk.peer()) {
                 last_progress = Instant::now();
             }
             if (is_message && self.is_first_only) || (walk.is_drained && walk.position >= self.through) {
-                self.behind.remove(&walk.peer);
-                self.listing.complete(&walk.peer);
+                self.behind.remove(walk.peer());
+                self.listing.complete(walk.peer());
                 continue;
             }
             if walk.is_drained {
-                self.behind.insert(walk.peer.clone());
+                self.behind.insert(walk.peer().to_owned());
             }
             walks.push(self::step(walk));
         }

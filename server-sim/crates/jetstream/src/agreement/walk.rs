@@ -1,22 +1,19 @@
 //! Reads the messages of one replica in order, through a consumer that NATS has placed on it.
 
-use super::Replicas;
-use crate::log::responses::ApiFailure;
+use crate::consumers::Consumer;
 use async_nats::jetstream::{self, Context};
 use async_nats::{Client, HeaderMap, Message, StatusCode, Subject, Subscriber};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use serde_json::{Value, json};
 use std::time::Duration;
-use tokio::runtime::Handle;
-use tokio::time::timeout;
 
 /// The shortest interval that NATS allows. A heartbeat ends a walk whose last message is gone.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
 /// A replica that sends nothing for this long is given up.
 const MAX_SILENCE: Duration = Duration::from_secs(3);
 /// The servers delete a consumer that has had no subscriber for this long.
-const INACTIVE_THRESHOLD: Duration = Duration::from_secs(10);
+const INACTIVE_THRESHOLD: Duration = Duration::from_secs(30);
 /// A walk with a window may pause for this long before it acknowledges a message.
 const ACK_WAIT: Duration = Duration::from_secs(600);
 
@@ -60,9 +57,8 @@ impl Selection {
         Selection { has_payloads: true, ..Selection::headers(subjects, start) }
     }
 
-    fn consumer_config(&self, inbox: &str) -> Value {
+    pub(super) fn consumer_config(&self) -> Value {
         let mut config = json!({
-            "deliver_subject": inbox,
             "ack_policy": "none",
             "max_deliver": 1,
             "headers_only": !self.has_payloads,
@@ -131,20 +127,12 @@ pub enum Step {
 /// A consumer on one replica. Dropping it deletes the consumer.
 #[derive(Debug)]
 pub struct Walk {
-    /// The peer that has the replica. A standalone server has an empty name.
-    pub peer: String,
-    /// The number of selected messages that the replica had at the start.
-    pub selected: u64,
     /// The walk has passed all selected messages of the replica up to this sequence.
     pub position: u64,
     /// Whether the replica had nothing more to deliver at the last step.
     pub is_drained: bool,
-    client: Client,
+    consumer: Consumer,
     context: Context,
-    /// The subject that deletes the consumer.
-    deletion: String,
-    inbox: String,
-    /// NATS delivers nothing before the subscription, so a surplus consumer costs little.
     messages: Option<Subscriber>,
     delivered: u64,
     window: Option<u64>,
@@ -153,27 +141,31 @@ pub struct Walk {
 }
 
 impl Walk {
-    /// Creates a consumer on a random replica.
-    pub(super) async fn create(replicas: &Replicas, selection: &Selection) -> Result<Walk, ApiFailure> {
-        let client = replicas.client.clone();
-        let inbox = client.new_inbox();
-        let request = json!({ "stream_name": replicas.stream, "config": selection.consumer_config(&inbox) });
-        let created = replicas.request("CONSUMER.CREATE", &request).await?;
-        let name = created.get("name").and_then(Value::as_str).unwrap_or_default();
-        Ok(Walk {
-            peer: consumer_peer(&created),
-            selected: created.get("num_pending").and_then(Value::as_u64).unwrap_or_default(),
+    pub(super) fn new(consumer: Consumer, selection: &Selection) -> Walk {
+        Walk {
             position: 0,
             is_drained: false,
-            context: jetstream::new(client.clone()),
-            client,
-            deletion: format!("$JS.API.CONSUMER.DELETE.{}.{name}", replicas.stream),
-            inbox,
+            context: jetstream::new(consumer.owner.client.clone()),
+            consumer,
             messages: None,
             delivered: 0,
             window: selection.window,
             due_ack: None,
-        })
+        }
+    }
+
+    /// Returns the peer that has the replica. A standalone server has an empty name.
+    pub fn peer(&self) -> &str {
+        &self.consumer.peer
+    }
+
+    /// Returns the number of selected messages that the replica had at the start.
+    pub fn selected(&self) -> u64 {
+        self.consumer.pending
+    }
+
+    fn client(&self) -> &Client {
+        &self.consumer.owner.client
     }
 
     /// Waits for the next message or heartbeat.
@@ -182,17 +174,14 @@ impl Walk {
     /// The reason why the walk cannot continue.
     pub async fn step(&mut self) -> Result<Step, String> {
         if let Some(ack) = self.due_ack.take() {
-            self.client.publish(ack, Bytes::new()).await.map_err(|error| error.to_string())?;
+            self.client().publish(ack, Bytes::new()).await.map_err(|error| error.to_string())?;
         }
         let messages = match &mut self.messages {
             Some(messages) => messages,
-            None => {
-                let subscribed = self.client.subscribe(self.inbox.clone()).await;
-                self.messages.insert(subscribed.map_err(|error| error.to_string())?)
-            }
+            None => self.messages.insert(self.consumer.subscribe().await?),
         };
-        let next = timeout(MAX_SILENCE, messages.next()).await;
-        let message = next.map_err(|_| "the peer is silent")?.ok_or("the connection is closed")?;
+        let next = self.consumer.owner.pacer.timeout(MAX_SILENCE, messages.next()).await;
+        let message = next.ok_or("the peer is silent")?.ok_or("the connection is closed")?;
         match message.status {
             Some(StatusCode::IDLE_HEARTBEAT) => self.take_heartbeat(message).await.map(|()| Step::Pause),
             Some(status) => Err(format!("the peer has ended the consumer: {status}")),
@@ -225,27 +214,11 @@ impl Walk {
             return Err("messages were lost in transit".to_owned());
         }
         if let Some(answer) = message.reply.as_deref().or(header("Nats-Consumer-Stalled")) {
-            let sent = self.client.publish(answer.to_owned(), Bytes::new()).await;
+            let sent = self.client().publish(answer.to_owned(), Bytes::new()).await;
             return sent.map_err(|error| error.to_string());
         }
         self.position = self.position.max(number("Nats-Last-Stream").unwrap_or_default());
         self.is_drained = true;
         Ok(())
     }
-}
-
-impl Drop for Walk {
-    fn drop(&mut self) {
-        let Ok(runtime) = Handle::try_current() else { return };
-        let client = self.client.clone();
-        let deletion = std::mem::take(&mut self.deletion);
-        // If this fails, the consumer expires.
-        runtime.spawn(async move { client.publish(deletion, Bytes::new()).await });
-    }
-}
-
-/// Returns the peer that runs a consumer, from the response to its creation.
-pub fn consumer_peer(created: &serde_json::Map<String, Value>) -> String {
-    let leader = created.get("cluster").and_then(|cluster| cluster.get("leader")?.as_str());
-    leader.unwrap_or_default().to_owned()
 }

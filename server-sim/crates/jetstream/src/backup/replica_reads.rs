@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 const WINDOW: u64 = 256;
 
 fn replicas(jetstream: &JetStreamApi, stream: &Stream) -> Replicas {
-    Replicas::new(jetstream.client().clone(), stream.name.clone(), STALL_TIMEOUT)
+    Replicas::new(jetstream.consumers.clone(), stream.name.clone(), STALL_TIMEOUT)
 }
 
 fn stored(message: ReplicaMessage, prefix: &str) -> Stored {

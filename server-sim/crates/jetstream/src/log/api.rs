@@ -6,6 +6,7 @@ use super::replica_status::{BEING_PLACED, ReplicaStatus};
 use super::responses::{ApiFailure, NO_STREAM, Response, STREAM_EXISTS, parse_response, unreachable};
 use super::settings::LogSettings;
 use crate::backoff::{REQUEST_BACKOFF, back_off};
+use crate::consumers::Consumers;
 use crate::failure::{ApiError, WRITE_FAILED};
 use async_nats::connection::State;
 use async_nats::jetstream::Context;
@@ -113,6 +114,7 @@ pub struct LogConnections {
 pub struct JetStreamApi {
     context: Context,
     client: Client,
+    pub consumers: Consumers,
     /// Reads, on their own connection.
     pub reads: Reads,
     /// The account's remaining storage.
@@ -129,7 +131,8 @@ impl JetStreamApi {
         let largest = settings.frame_bytes.max(settings.max_batch_bytes).saturating_add(MAX_HEADER_BYTES);
         let largest = largest.min(client.server_info().max_payload);
         let reads = Reads::new(reads, settings.read_bytes, largest, timeout);
-        JetStreamApi { client, context, reads, quota: Arc::default(), timeout }
+        let consumers = Consumers::new(client.clone());
+        JetStreamApi { client, context, consumers, reads, quota: Arc::default(), timeout }
     }
 
     /// Creates a client without a server, for tests.

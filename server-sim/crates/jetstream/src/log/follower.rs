@@ -9,11 +9,11 @@ use super::frame_header::HEADER;
 use super::lane::Lane;
 use super::totals;
 use super::witness::Witness;
-use crate::agreement::{Start, consumer_peer};
+use crate::agreement::Start;
 use crate::backoff::FIRST_DELAY;
-use crate::hedging::hedged;
+use crate::consumers::Consumer;
 use async_nats::jetstream::Message as JetStreamMessage;
-use async_nats::{Message, StatusCode, Subscriber};
+use async_nats::{Message, StatusCode};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use hstream_store::Backoff;
@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Idle heartbeat interval and heartbeat timeout.
@@ -103,33 +103,41 @@ pub async fn follow(demux: Arc<Demux>, end: CancellationToken) {
 /// Runs one consumer and returns why it ended. Resets `backoff` once the consumer is created.
 async fn follow_once(demux: &Demux, backoff: &mut Backoff) -> String {
     let lane = &*demux.lane;
-    let Consumer { mut messages, name, peer, start, waiting } =
-        match timeout(lane.jetstream.timeout(), begin(lane)).await {
-            Ok(Ok(begun)) => begun,
-            Ok(Err(reason)) => return reason,
-            Err(_) => return "the servers do not answer in time".to_owned(),
-        };
-    let mut progress = Progress::begin(waiting, matches!(start, Start::LastOfEachSubject));
-    lane.copies.lock().followed_server.clone_from(&peer);
-    let mut witness = Witness::new(demux, peer, start);
+    let pacer = &lane.jetstream.consumers.pacer;
+    let (consumer, start) = match begin(lane).await {
+        Ok(begun) => begun,
+        Err(reason) => return reason,
+    };
+    let mut messages = match consumer.subscribe().await {
+        Ok(messages) => messages,
+        Err(reason) => return reason,
+    };
+    let mut progress = Progress::begin(consumer.pending, matches!(start, Start::LastOfEachSubject));
+    lane.copies.lock().followed_server.clone_from(&consumer.peer);
+    let mut witness = Witness::new(demux, consumer.peer.clone(), start);
     backoff.reset();
     let statistics = lane.jetstream.client().statistics();
     let connects = statistics.connects.load(Ordering::Relaxed);
     let mut expected = 1;
-    let mut last_sign = tokio::time::Instant::now();
-    let reason = loop {
+    let mut last_sign = Instant::now();
+    let mut last_delivery = last_sign;
+    loop {
         let is_starting = progress.listing || witness.is_asking();
         let message = tokio::select! {
             message = messages.next() => message,
             () = witness.answer() => continue,
             () = lane.barrier.stalled.notified(), if !is_starting => {
+                // Slow servers would need even longer for a new consumer.
+                if last_delivery.elapsed() < pacer.slack() {
+                    continue;
+                }
                 break "the consumer does not deliver stored messages".to_owned();
             }
             () = tokio::time::sleep(RECONNECT_CHECK_INTERVAL) => {
                 if statistics.connects.load(Ordering::Relaxed) != connects {
                     break "the client has reconnected".to_owned();
                 }
-                if last_sign.elapsed() > HEARTBEAT_TIMEOUT {
+                if last_sign.elapsed() > HEARTBEAT_TIMEOUT + pacer.slack() {
                     lane.jetstream.reads.suspect_frozen_replica();
                     break "the server is silent".to_owned();
                 }
@@ -137,7 +145,7 @@ async fn follow_once(demux: &Demux, backoff: &mut Backoff) -> String {
             }
         };
         let Some(message) = message else { break "the connection is closed".to_owned() };
-        last_sign = tokio::time::Instant::now();
+        last_sign = Instant::now();
         if let Some(status) = message.status {
             match sign(lane, &message, status, expected).await {
                 Ok(false) => continue,
@@ -153,63 +161,37 @@ async fn follow_once(demux: &Demux, backoff: &mut Backoff) -> String {
         match take(demux, message, expected) {
             Ok((seq, waiting)) => {
                 expected += 1;
+                last_delivery = last_sign;
                 if let Some(seq) = progress.observe(seq, waiting) {
                     witness.reached(seq);
                 }
             }
             Err(reason) => break reason,
         }
-    };
-    drop(messages);
-    lane.jetstream.delete_consumer(&lane.stream, &name).await;
-    reason
-}
-
-/// A consumer that was just created.
-struct Consumer {
-    messages: Subscriber,
-    name: String,
-    /// The peer whose replica it reads.
-    peer: String,
-    start: Start,
-    /// The number of pending messages.
-    waiting: u64,
-}
-
-/// Creates a consumer that continues at the lane's position.
-async fn begin(lane: &Lane) -> Result<Consumer, String> {
-    if !lane.jetstream.is_connected() {
-        return Err("there is no connection to the servers".into());
     }
+}
+
+/// Creates a consumer that continues at the lane's position, and returns where it starts.
+async fn begin(lane: &Lane) -> Result<(Consumer, Start), String> {
     let position = *lane.position.borrow();
     if position > 0 {
-        let consumer = subscribe(lane, Start::At(position + 1)).await?;
-        if consumer.waiting <= MAX_REPLAYED_MESSAGES {
-            return Ok(consumer);
+        let start = Start::At(position + 1);
+        let consumer = create(lane, start).await?;
+        if consumer.pending <= MAX_REPLAYED_MESSAGES {
+            return Ok((consumer, start));
         }
-        lane.jetstream.delete_consumer(&lane.stream, &consumer.name).await;
     }
-    subscribe(lane, Start::LastOfEachSubject).await
+    let start = Start::LastOfEachSubject;
+    Ok((create(lane, start).await?, start))
 }
 
-async fn subscribe(lane: &Lane, start: Start) -> Result<Consumer, String> {
-    let create = || async move {
-        let client = lane.jetstream.client();
-        let inbox = client.new_inbox();
-        let request = json!({ "stream_name": lane.stream, "config": config(lane, &inbox, start) });
-        let messages = client.subscribe(inbox).await.map_err(|error| error.to_string())?;
-        let created = lane.jetstream.api_once(&format!("CONSUMER.CREATE.{}", lane.stream), &request).await;
-        let created = created.map_err(|failure| failure.to_string())?;
-        let name = created.get("name").and_then(Value::as_str).unwrap_or_default().to_owned();
-        let waiting = created.get("num_pending").and_then(Value::as_u64).unwrap_or_default();
-        Ok(Consumer { messages, name, peer: consumer_peer(&created), start, waiting })
-    };
-    if lane.replicas() > 1 { hedged(create).await } else { create().await }
+async fn create(lane: &Lane, start: Start) -> Result<Consumer, String> {
+    let creations = lane.jetstream.consumers.creations(&lane.stream, config(lane, start));
+    creations.first(lane.jetstream.timeout()).await.map_err(|failure| failure.to_string())
 }
 
-fn config(lane: &Lane, inbox: &str, start: Start) -> Value {
+fn config(lane: &Lane, start: Start) -> Value {
     let mut config = json!({
-        "deliver_subject": inbox,
         "filter_subject": lane.all(),
         "ack_policy": "none",
         "replay_policy": "instant",

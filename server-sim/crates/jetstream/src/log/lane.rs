@@ -98,7 +98,7 @@ impl Lane {
         let stream = format!("{namespace}_log_r{replicas}_{number}");
         Arc::new(Lane {
             id,
-            replica_set: Replicas::new(jetstream.client().clone(), stream.clone(), jetstream.timeout()),
+            replica_set: Replicas::new(jetstream.consumers.clone(), stream.clone(), jetstream.timeout()),
             stream,
             prefix: format!("{namespace}.log.{replicas}.{number}."),
             batches: AtomicBatches::new(jetstream.clone(), replicas),

@@ -171,7 +171,7 @@ impl JetStreamLog {
             stamp_warnings: LogThrottle::default(),
             prefetch_permits: Arc::new(Semaphore::new(prefetch::MAX_CONCURRENT_PREFETCHES)),
             snapshot_replicas: Replicas::new(
-                jetstream.client().clone(),
+                jetstream.consumers.clone(),
                 snapshots.stream.clone(),
                 settings.timeout,
             ),

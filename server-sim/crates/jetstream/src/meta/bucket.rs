@@ -22,7 +22,7 @@ const DEFAULT_REPLICAS: usize = 3;
 const FORMAT_KEY: &str = "hstream.form";
 const FORMAT: &str = "1";
 
-pub(super) const STREAM_NOT_FOUND: u32 = 10059;
+const STREAM_NOT_FOUND: u32 = 10059;
 const STREAM_EXISTS: u32 = 10058;
 
 /// Names of the bucket.

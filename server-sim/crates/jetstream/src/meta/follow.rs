@@ -5,17 +5,17 @@
 //! change of every key, on which a majority of the replicas agrees. The list may omit a key that is replaced meanwhile.
 //! It is complete when a later mark of this node arrives with no gap since it was written: see `barrier`.
 
-use super::bucket::{STREAM_NOT_FOUND, nanos};
+use super::bucket::nanos;
 use super::message;
 use super::state::MetaState;
 use crate::agreement::{ReplicaMessage, Selection, Start};
-use crate::failure::{ApiFailure, NoResponse};
-use crate::hedging::hedged;
+use crate::consumers::Consumer;
+use crate::failure::NoResponse;
 use async_nats::{Message, Subscriber, jetstream};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use hstream_store::Backoff;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -68,13 +68,10 @@ pub(super) async fn follow(meta: Arc<MetaState>, stop: CancellationToken) {
 
 /// Runs one consumer and returns why it ended.
 async fn follow_once(meta: &MetaState) -> NoResponse {
-    let mut following = match hedged(|| BucketConsumer::begin(meta)).await {
-        Ok(following) => following,
-        Err(lost) => return lost,
-    };
-    let why = following.run().await;
-    following.end().await;
-    why
+    match BucketConsumer::begin(meta).await {
+        Ok(mut following) => following.run().await,
+        Err(lost) => lost,
+    }
 }
 
 impl MetaState {
@@ -119,7 +116,8 @@ impl EndMark<'_> {
 
 struct BucketConsumer<'a> {
     meta: &'a MetaState,
-    consumer: String,
+    /// Dropping it deletes the consumer.
+    _consumer: Consumer,
     messages: Subscriber,
     /// Number of the last message that this consumer delivered.
     delivered: u64,
@@ -132,42 +130,26 @@ struct BucketConsumer<'a> {
 impl BucketConsumer<'_> {
     async fn begin(meta: &MetaState) -> Result<BucketConsumer<'_>, NoResponse> {
         let connection = &meta.connection;
-        let deadline = Instant::now() + CREATE_CONSUMER_TIMEOUT;
-        connection.connected(deadline).await?;
-        let inbox = connection.client().new_inbox();
-        let failed = |why: String| NoResponse { sent: false, why };
-        let messages = connection.client().subscribe(inbox.clone()).await;
-        let messages = messages.map_err(|error| failed(error.to_string()))?;
-        let consumer = format!("meta-{:016x}", rand::random::<u64>());
-        let request = json!({
-            "stream_name": meta.bucket.stream,
-            "action": "create",
-            "config": {
-                "name": consumer,
-                "deliver_subject": inbox,
-                "deliver_policy": "new",
-                // Include the marks of all nodes, so that any gap in the sequences means a missed change.
-                "filter_subject": format!("{}>", meta.bucket.prefix),
-                "ack_policy": "none",
-                "replay_policy": "instant",
-                "flow_control": true,
-                "idle_heartbeat": nanos(HEARTBEAT_INTERVAL),
-                "inactive_threshold": nanos(INACTIVE_THRESHOLD),
-                "mem_storage": true,
-                "num_replicas": 1,
-            }
+        connection.connected(Instant::now() + CREATE_CONSUMER_TIMEOUT).await?;
+        let config = json!({
+            "deliver_policy": "new",
+            // Include the marks of all nodes, so that any gap in the sequences means a missed change.
+            "filter_subject": format!("{}>", meta.bucket.prefix),
+            "ack_policy": "none",
+            "replay_policy": "instant",
+            "flow_control": true,
+            "idle_heartbeat": nanos(HEARTBEAT_INTERVAL),
+            "inactive_threshold": nanos(INACTIVE_THRESHOLD),
+            "mem_storage": true,
+            "num_replicas": 1,
         });
-        let verb = format!("CONSUMER.CREATE.{}.{consumer}", meta.bucket.stream);
-        let created = connection.api::<Value>(&verb, &request, deadline).await;
-        meta.note_bucket(
-            !matches!(&created, Err(ApiFailure::Refused(error)) if error.err_code == STREAM_NOT_FOUND),
-        );
-        match created {
-            Ok(_) => {}
-            Err(ApiFailure::Lost(lost)) => return Err(lost),
-            Err(ApiFailure::Refused(error)) => return Err(failed(error.to_string())),
-        }
-        Ok(BucketConsumer { meta, consumer, messages, delivered: 0, position: 0, listed: false })
+        let creations = connection.consumers.creations(&meta.bucket.stream, config);
+        let created = creations.first(CREATE_CONSUMER_TIMEOUT).await;
+        meta.note_bucket(!created.as_ref().is_err_and(|failure| failure.is_no_stream()));
+        let failed = |why: String| NoResponse { sent: false, why };
+        let consumer = created.map_err(|failure| failed(failure.to_string()))?;
+        let messages = consumer.subscribe().await.map_err(failed)?;
+        Ok(BucketConsumer { meta, _consumer: consumer, messages, delivered: 0, position: 0, listed: false })
     }
 
     async fn run(&mut self) -> NoResponse {
@@ -175,7 +157,7 @@ impl BucketConsumer<'_> {
         let mut losses = meta.connection.losses();
         losses.mark_unchanged();
         let broken = |why: &str| NoResponse { sent: false, why: why.to_owned() };
-        let deadline = Instant::now() + LIST_TIMEOUT;
+        let deadline = Instant::now() + LIST_TIMEOUT + meta.slack();
         tokio::select! {
             listed = meta.list(deadline) => match listed {
                 Ok(mark) => self.position = mark,
@@ -195,13 +177,17 @@ impl BucketConsumer<'_> {
                     Ok(version) => end = EndMark::Written(version),
                     Err(lost) => return lost,
                 },
-                next = timeout(HEARTBEAT_TIMEOUT, self.messages.next()) => match next {
+                next = timeout(HEARTBEAT_TIMEOUT + meta.slack(), self.messages.next()) => match next {
                     Ok(Some(message)) => if let Err(why) = self.take(message).await { return broken(&why) },
                     Ok(None) => return broken("the subscription ended"),
                     Err(_) => return broken("the consumer is silent"),
                 },
                 Ok(()) = losses.changed() => return broken("the connection was lost"),
-                () = meta.again.notified(), if self.listed => return broken("the consumer has stalled"),
+                () = meta.again.notified(), if self.listed => {
+                    if last_progress.elapsed() >= meta.slack() {
+                        return broken("the consumer has stalled");
+                    }
+                }
             }
             if let EndMark::Written(mark) = end
                 && !self.listed
@@ -220,7 +206,7 @@ impl BucketConsumer<'_> {
             }
             if self.listed {
                 meta.mirror.reach(self.position);
-            } else if last_progress.elapsed() > LIST_STALL_TIMEOUT {
+            } else if last_progress.elapsed() > LIST_STALL_TIMEOUT + meta.slack() {
                 return broken("the consumer has stalled");
             } else if Instant::now() > deadline {
                 return broken("the list timed out");
@@ -279,14 +265,5 @@ impl BucketConsumer<'_> {
             sent.map_err(|error| error.to_string())?;
         }
         Ok(())
-    }
-
-    /// Deletes the consumer, which would otherwise expire later.
-    async fn end(&mut self) {
-        let subject = format!("$JS.API.CONSUMER.DELETE.{}.{}", self.meta.bucket.stream, self.consumer);
-        let client = self.meta.connection.client();
-        if client.connection_state() == async_nats::connection::State::Connected {
-            let _ = client.publish(subject, Bytes::new()).await;
-        }
     }
 }

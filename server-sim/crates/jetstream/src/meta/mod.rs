@@ -75,7 +75,7 @@ impl JetStreamMeta {
         let barrier = Barrier::default();
         let again = Notify::new();
         let replica_set =
-            Replicas::new(connection.client().clone(), bucket.stream.clone(), connection.timeout());
+            Replicas::new(connection.consumers.clone(), bucket.stream.clone(), connection.timeout());
         let meta = Arc::new(MetaState {
             replica_set,
             connection,
@@ -91,7 +91,10 @@ impl JetStreamMeta {
         let end = closed.clone().drop_guard();
         background::spawn(follow::follow(meta.clone(), closed.clone()));
         let deadline = Instant::now() + FIRST_LIST_TIMEOUT;
-        if !meta.mirror.reached(1, deadline).await {
+        // The slack is known only after the first responses.
+        let is_listed =
+            meta.mirror.reached(1, deadline).await || meta.mirror.reached(1, deadline + meta.slack()).await;
+        if !is_listed {
             return Err(AttemptError::Again("loading the metadata timed out".to_owned()));
         }
         Ok(Arc::new(JetStreamMeta { meta, replicas, closed, _end: end }))

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -58,6 +59,11 @@ pub(super) enum WriteEffect {
 impl MetaState {
     pub(super) fn deadline(&self) -> Instant {
         Instant::now() + self.connection.timeout()
+    }
+
+    /// Returns the additional time that the consumer gets while the servers are slow.
+    pub(super) fn slack(&self) -> Duration {
+        self.connection.consumers.pacer.slack()
     }
 
     pub(super) fn unreachable(&self, what: &str, lost: &NoResponse, outcome: WriteEffect) -> StoreError {

@@ -5,6 +5,7 @@
 
 use super::pass::streams;
 use super::record::State;
+use crate::inventory::metadata_stream;
 use crate::log::engine::Engine;
 use futures::StreamExt as _;
 use futures::future::join_all;
@@ -16,6 +17,9 @@ use tokio_util::sync::CancellationToken;
 
 /// Maximum interval between two looks at the leaders.
 const MAX_INTERVAL: Duration = Duration::from_secs(2);
+/// While nothing changes, most looks cover only the metadata, where a peer that leaves shows too. One look in this
+/// many covers all streams.
+const FULL_LOOK_PERIOD: u32 = 5;
 /// Maximum number of announced elections that one look covers.
 const MAX_ELECTIONS_AT_ONCE: usize = 1024;
 /// NATS announces each election here. The interval covers lost announcements, and a user who may not subscribe.
@@ -62,6 +66,19 @@ impl Engine {
         }
     }
 
+    /// Whether no count is due, and the metadata has the members of its last count.
+    async fn is_quiet(&self, counts: &HashMap<String, Count>) -> bool {
+        if counts.values().any(|count| count.due.is_some()) {
+            return false;
+        }
+        let stream = metadata_stream(&self.settings.namespace);
+        let Some((leader, missing)) = counts.get(&stream).and_then(|count| count.members.as_ref()) else {
+            return false;
+        };
+        let Ok(status) = self.replica_set(&stream).status_once().await else { return false };
+        status.leader.as_ref() == Some(leader) && status.missing == *missing
+    }
+
     /// Counts the messages of a stream if its members have changed. A failed count is repeated at the next look.
     async fn count_after_change(&self, stream: &str, count: &mut Count) {
         let mut replicas = self.replica_set(stream);
@@ -91,19 +108,29 @@ impl Engine {
 /// Watches the leaders until the engine is dropped.
 pub(in crate::log) async fn watch_leaders(engine: Weak<Engine>, interval: Duration, end: CancellationToken) {
     let replicated = engine.upgrade().filter(|engine| engine.settings.replicas > 1);
-    let client = replicated.map(|engine| engine.jetstream.client().clone());
+    let jetstream = replicated.map(|engine| engine.jetstream.clone());
     let mut counts: HashMap<String, Count> = HashMap::new();
     let watching = async {
-        let Some(client) = client else { return };
-        let Ok(elections) = client.subscribe(ELECTIONS).await else { return };
+        let Some(jetstream) = jetstream else { return };
+        let Ok(elections) = jetstream.client().subscribe(ELECTIONS).await else { return };
         let mut elections = elections.ready_chunks(MAX_ELECTIONS_AT_ONCE);
+        let mut brief_looks = 0;
         loop {
-            if let Ok(None) = timeout(interval.min(MAX_INTERVAL), elections.next()).await {
-                return;
-            }
+            let has_election = match timeout(interval.min(MAX_INTERVAL), elections.next()).await {
+                Ok(None) => return,
+                Ok(Some(_)) => true,
+                Err(_) => false,
+            };
+            // Slow servers first create the consumers that reads and appends are waiting for.
+            jetstream.consumers.pacer.sleep_until(Instant::now()).await;
             let Some(engine) = engine.upgrade() else { return };
             let (state, _) = engine.scrub.current();
             engine.depose_damaged_leaders(&state).await;
+            brief_looks += 1;
+            if !has_election && brief_looks < FULL_LOOK_PERIOD && engine.is_quiet(&counts).await {
+                continue;
+            }
+            brief_looks = 0;
             // The scrub's result is exact, and a damaged replica can have more messages than a sound one.
             let results = state.results();
             let has_result =

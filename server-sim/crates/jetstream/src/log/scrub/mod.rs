@@ -79,7 +79,7 @@ impl Engine {
     }
 
     fn replica_set(&self, stream: &str) -> Replicas {
-        Replicas::new(self.jetstream.client().clone(), stream.to_owned(), self.settings.timeout)
+        Replicas::new(self.jetstream.consumers.clone(), stream.to_owned(), self.settings.timeout)
     }
 }
 

@@ -269,7 +269,7 @@ impl Cluster {
         for _ in 0..LARGE_BATCHES / 2 {
             self.ledger.append(&node, shard, LARGE_BATCH_BYTES).await;
         }
-        let replicas = Replicas::new(self.operator.client().clone(), self.lane(), HANG_TIMEOUT);
+        let replicas = Replicas::new(self.operator.consumers.clone(), self.lane(), HANG_TIMEOUT);
         let is_stopped = async || replicas.status().await.ok().filter(|status| status.missing == ["peer-0"]);
         eventually("NATS stops the replica", HANG_TIMEOUT, is_stopped).await;
         self.ledger.append(&node, shard, 0).await;
@@ -473,7 +473,7 @@ impl Cluster {
 
     /// Returns the peers that do not deliver the message.
     async fn peers_without(&self, victim: &Victim) -> BTreeSet<usize> {
-        let replicas = Replicas::new(self.operator.client().clone(), victim.stream.clone(), HANG_TIMEOUT);
+        let replicas = Replicas::new(self.operator.consumers.clone(), victim.stream.clone(), HANG_TIMEOUT);
         let selection = Selection { window: Some(1), ..Selection::headers(">", Start::At(victim.seq)) };
         let mut without = BTreeSet::new();
         for peer in 0..self.nats.peers() {
