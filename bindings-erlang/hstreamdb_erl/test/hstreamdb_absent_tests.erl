@@ -61,7 +61,7 @@ handles(Url) ->
     ?assertMatch(?ERROR(timeout), hstreamdb:read_rows(Rows, 1)),
     ok = hstreamdb:close_query(Rows),
     %% The call's own `native' still decides about its rows.
-    ?assertMatch({ok, [#{<<"n">> := undefined}]}, hstreamdb:execute_query(Client, "SELECT NULL AS n", #{native => true})),
+    ?assertMatch({ok, #{rows := [#{<<"n">> := undefined}]}}, hstreamdb:execute(Client, "SELECT NULL AS n", #{native => true})),
     finish(Queue).
 
 events(Url) ->
