@@ -195,7 +195,7 @@ pub(super) async fn create_query_in_namespace(
     }
     // The owner does not know the edition, so it would not repeat this refusal.
     if let Ok(statement) = &mut statement {
-        statement.protect_totals().map_err(status)?;
+        statement.protect_totals().await.map_err(status)?;
     }
     let rendered = statement.as_ref().map_or_else(|_| sql.clone(), Prepared::rendered);
     let new = NewQuery { id, statement: statement.and_then(Prepared::into_new_query) };

@@ -91,8 +91,8 @@ impl Prepared {
     }
 
     /// Applies the setting `keeps_totals` to a statement that does not use [`Prepared::run`].
-    pub(crate) fn protect_totals(&mut self) -> Result<()> {
-        queries(&self.node)?.protect_totals(self.node.caller(), &self.action, &mut self.parsed)
+    pub(crate) async fn protect_totals(&mut self) -> Result<()> {
+        queries(&self.node)?.protect_totals(self.node.caller(), &self.action, &mut self.parsed).await
     }
 
     /// Returns the statement of a query that its caller names itself.

@@ -20,7 +20,7 @@ async fn run_in_2028(port: u16, sql: &str) -> Result<(), Status> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs the server of release 0.9; make test-all PARTS=upgrade builds it and runs this test"]
-async fn a_change_with_the_default_of_state_waits_for_all_nodes_and_a_repetition_does_not() {
+async fn a_change_with_the_default_of_state_waits_for_its_owner_and_a_repetition_does_not() {
     let old = preceding_server();
     let new = server_binary();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();

@@ -79,8 +79,8 @@ impl Queries {
             _ => obstacle,
         };
         Err(refused(format!(
-            "{} was not replaced, because it cannot keep its state; {remedy}. Run the statement once WITH \
-             (STATE = DISCARD) to start with empty state, or WITH (STATE = WARN) to accept this effect: {loss}",
+            "{} was not replaced, because it cannot keep its state; {remedy}. STATE = DISCARD empties every query \
+             that a statement replaces, so run that only once. Use WITH (STATE = WARN) to accept this effect: {loss}",
             before.reader_id()
         )))
     }

@@ -3,6 +3,7 @@
 use super::existing::{is_same_apart_from_case, is_same_text};
 use super::parsed::Parsed;
 use crate::auth::{Principal, Right};
+use crate::cluster::ownership::Kind as Owned;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::action::Action;
 use crate::query::definitions::capability::STATE_DEFAULT;
@@ -25,47 +26,60 @@ impl Queries {
     ///
     /// # Errors
     /// The statement needs `START`; [`Class::QueryNeedsUpgrade`] if a node would not apply its `STATE` as this one does.
-    pub(crate) fn protect_totals(
+    pub(crate) async fn protect_totals(
         &self,
         caller: &Principal,
         action: &Action,
         parsed: &mut Parsed,
     ) -> Result<()> {
-        if parsed.options.state == Some(StatePolicy::Warn) {
-            return self.check_nodes_for_state();
-        }
-        if !parsed.settings.keeps_totals || parsed.options.state.is_some() {
+        let has_default = parsed.settings.keeps_totals && parsed.options.state.is_none();
+        if !has_default && parsed.options.state != Some(StatePolicy::Warn) {
             return Ok(());
         }
-        let (stored, is_change) = match action {
-            Action::CreateQuery(creation) if creation.or_replace => {
-                let new = parsed.statement_of(creation.clone());
-                let stored = self.replaced(&new);
-                let is_change = stored.as_ref().is_some_and(|stored| !is_same_text(&stored.sql, &new.sql));
-                (stored, is_change)
-            }
+        let cascades = has_default && parsed.options.cascade == Some(true);
+        let view = |name: &str| self.context.catalog.read().view(name).cloned();
+        let mut repeats = false;
+        let stored = match action {
             Action::CreateQuery(creation) => {
-                return self.check_start(caller, &parsed.statement_of(creation.clone()), parsed);
+                let new = parsed.statement_of(creation.clone());
+                if !creation.or_replace {
+                    return self.check_start(caller, &new, parsed);
+                }
+                let stored = self.replaced(&new);
+                repeats = stored.as_ref().is_none_or(|stored| is_same_text(&stored.sql, &new.sql));
+                stored
             }
-            Action::Refresh(Kind::Query, id) => (self.manager.definition(id), true),
-            Action::Refresh(..) => (None, true),
-            Action::AlterTable(_) if parsed.options.cascade == Some(true) => (None, true),
+            Action::Refresh(Kind::Query, id) => self.manager.definition(id),
+            Action::Refresh(_, name) => view(name),
+            Action::AlterTable(change) if cascades || !has_default => view(&change.name),
             _ => return Ok(()),
         };
-        if stored.is_some_and(|stored| !stored.takes_state_default()) {
-            return Ok(());
+        if has_default {
+            if stored.as_ref().is_some_and(|stored| !stored.takes_state_default()) {
+                return Ok(());
+            }
+            parsed.options.state = Some(StatePolicy::Rebuild);
+            // A program must be able to start beside a node of release 0.9, whose `REBUILD` loses nothing either.
+            if repeats {
+                return Ok(());
+            }
         }
-        parsed.options.state = Some(StatePolicy::Rebuild);
-        // A program must be able to start beside a node of release 0.9, whose `REBUILD` loses nothing either.
-        if is_change { self.check_nodes_for_state() } else { Ok(()) }
+        let Some(stored) = stored else { return Ok(()) };
+        self.check_nodes_for_state(&stored.id, cascades).await
     }
 
-    /// A cascade reaches the owners of all readers, so this checks every node.
-    fn check_nodes_for_state(&self) -> Result<()> {
-        self.context.ownership.check_features(&[STATE_DEFAULT.to_owned()].into()).map_err(|shortfall| {
-            let text = format!("nothing was changed, because the statement needs {shortfall}");
-            ServerError::new(Class::QueryNeedsUpgrade, text)
-        })
+    /// Checks the owner of a query, or every node for a cascade.
+    async fn check_nodes_for_state(&self, id: &str, cascades: bool) -> Result<()> {
+        let ownership = &self.context.ownership;
+        let Err(shortfall) = ownership.check_features(&[STATE_DEFAULT.to_owned()].into()) else {
+            return Ok(());
+        };
+        let owner = ownership.owner_of(Owned::Query, id).await;
+        if !cascades && !owner.is_ok_and(|owner| shortfall.nodes.contains(&owner)) {
+            return Ok(());
+        }
+        let text = format!("nothing was changed, because the statement needs {shortfall}");
+        Err(ServerError::new(Class::QueryNeedsUpgrade, text))
     }
 
     /// Refuses a new `INSERT … SELECT` that has got no default of `START`, because of an earlier writer.

@@ -50,7 +50,7 @@ pub(super) async fn run_with_readers(
     parsed: &mut Parsed,
     run_step: RunStep,
 ) -> Result<Reply> {
-    node.as_server().queries.protect_totals(node.caller(), &action, parsed)?;
+    node.as_server().queries.protect_totals(node.caller(), &action, parsed).await?;
     let name = match &action {
         Action::CreateQuery(QueryCreation { into: QueryTarget::View, name, or_replace: true, .. })
         | Action::AlterTable(TableChange { name, .. })
