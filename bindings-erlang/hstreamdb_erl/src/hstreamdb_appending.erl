@@ -48,6 +48,7 @@ append(Target, StreamOrKey, Payload, Options) ->
     Handle = hstreamdb_core:handle(Target),
     case {hstreamdb_nif:is_client(Handle), Options} of
         {false, none} ->
+            warn_of_options_as_payload(Payload),
             append(Target, {StreamOrKey, Payload}, #{});
         {false, {Attributes, Call, Others}} ->
             {[Sequence], Rest} = hstreamdb_core:split_options([sequence], Others),
@@ -61,6 +62,13 @@ append(Target, StreamOrKey, Payload, Options) ->
             {[Key], Rest} = hstreamdb_core:split_options([key], Others),
             only(append_direct(single, Handle, StreamOrKey, [direct_record(Key, Payload, Attributes)], Rest, Call))
     end.
+
+%% `append(Producer, Payload, #{key => Key})' has the types of `append(Producer, Key, Payload)'.
+warn_of_options_as_payload(#{key := _} = Payload) when map_size(Payload) =:= 1 ->
+    Text = "append(Producer, Key, Payload) stores its third argument, which looks like options; give the key as the second argument",
+    hstreamdb_once:warn(options_as_payload, Text, []);
+warn_of_options_as_payload(_Payload) ->
+    ok.
 
 record(Key, Payload, undefined) -> {Key, Payload};
 record(Key, Payload, Attributes) -> {Key, Payload, Attributes}.

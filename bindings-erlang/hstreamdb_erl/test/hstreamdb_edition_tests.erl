@@ -15,6 +15,7 @@ edition_test_() ->
         {"a timeout ends the wait for all rows", fun timed_out/1},
         {"a plain map keeps its Elixir values on every way back", fun elixir_values/1},
         {"a client appends one record, and all forms name their options", fun appended/1},
+        {"options in place of a producer's payload cause a warning", fun swapped/1},
         {"a reader's records are folded and enumerated with its codec", fun folded/1},
         {"a record whose call has crashed keeps its place in its key", fun held/1},
         {"calls by name wait for the setup, which is retried", fun set_up/1}
@@ -97,6 +98,19 @@ times_may_be_text_test() ->
         ?assertEqual({[], [2001], []}, hstreamdb_append_options:annotations(hstreamdb_append_options:bulk(#{deliver_at => Time}), [record]))
      || Time <- ["1970-01-01T01:00:02.001+01:00", ["1970-01-01T00:00:02.001Z"], <<"1970-01-01T00:00:02.0001Z">>]
     ].
+
+swapped(Url) ->
+    #{client := Client, name := Name} = Queue = new(Url, #{}),
+    {ok, Producer} = hstreamdb:producer(Client, Name),
+    ok = logger:add_handler(swapped, hstreamdb_test_log, #{config => self()}),
+    {ok, _} = hstreamdb:append(Producer, <<"hello">>, #{key => <<"a">>}),
+    % The caller's own process logs, so the event has arrived.
+    receive
+        #{level := warning, msg := {"append(Producer, Key, Payload) stores its third argument" ++ _, []}} -> ok
+    after 0 -> error(no_warning)
+    end,
+    ok = logger:remove_handler(swapped),
+    finish(Queue).
 
 folded(Url) ->
     #{client := Client, name := Name} = Queue = new(Url, #{}),

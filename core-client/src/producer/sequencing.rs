@@ -146,7 +146,10 @@ pub(super) fn check_order(mut last: Option<u64>, sequences: &[u64]) -> Result<()
 
 /// The error for a record of a named producer that has no sequence number.
 pub(super) fn missing() -> Error {
-    invalid("a named producer needs a sequence number with each record")
+    invalid(
+        "a named producer needs a sequence number with each record; it skips the numbers that an earlier run has \
+         stored, so new records must continue the numbering",
+    )
 }
 
 /// The error for a sequence number that was given to a producer without a name.

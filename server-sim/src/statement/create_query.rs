@@ -10,7 +10,8 @@ use crate::query::{Definition, NewQuery, Parsed, QueryCreation, QueryTarget};
 pub(super) async fn create_query(node: &Access, creation: &QueryCreation, parsed: &Parsed) -> Result<Reply> {
     let queries = queries(node)?;
     let statement = parsed.statement_of(creation.clone());
-    let chose_start = parsed.outline.has_start || queries.replaced(&statement).is_some();
+    let is_replacement = queries.replaced(&statement).is_some();
+    let chose_start = parsed.outline.has_start || is_replacement;
     let other = queries.earlier_writer(&statement).filter(|other| {
         parsed.accepts_existing() && !other.terminated && other.check_see(node.caller()).is_ok()
     });
@@ -31,6 +32,10 @@ pub(super) async fn create_query(node: &Access, creation: &QueryCreation, parsed
         parsed.settings.from_earliest || (created.result.made.is_some() && parsed.settings.strict.is_none());
     if can_warn && !chose_start {
         reply.side_warnings.extend(queries.skipped_by_stream_query(&created));
+    }
+    // Dropping a view and creating it again would otherwise be a silent way around a refused replacement.
+    if parsed.settings.keeps_totals && !is_replacement {
+        reply.side_warnings.extend(queries.trimmed_before_view(&created));
     }
     // With the edition, the same statement over a table runs once, and fills the columns by position.
     if parsed.settings.from_earliest

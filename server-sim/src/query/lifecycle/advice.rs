@@ -7,6 +7,7 @@ use crate::query::definitions::action::QueryCreation;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
 use crate::query::running::manager::Queries;
+use crate::store::FIRST_LSN;
 use hstream_query::engine::Context;
 use hstream_query::internal::quoted_name;
 use std::collections::BTreeSet;
@@ -57,6 +58,21 @@ impl Queries {
         (!names.is_empty() && !query.is_view && self.context.filled_table(query).is_none()).then(|| {
             format!(
                 "the query ignores the records that were already in {}; to include them, create it WITH (START = EARLIEST)",
+                names.join(" and ")
+            )
+        })
+    }
+
+    /// Returns the warning for a new view that includes the stored records, if its streams have lost earlier ones.
+    pub(crate) fn trimmed_before_view(&self, view: &Definition) -> Option<String> {
+        let inputs = view.inputs();
+        let streams = inputs.iter().filter_map(Input::as_stream);
+        let trimmed = streams.filter(|stream| stream.start.iter().any(|(_, start, _)| *start > FIRST_LSN));
+        let names = Vec::from_iter(trimmed.map(|stream| stream.name.as_str()));
+        (view.is_view && !names.is_empty() && self.is_from_earliest(view)).then(|| {
+            format!(
+                "the view lacks the records that a trim or the retention has removed from {}, so it can have smaller \
+                 totals than an older view",
                 names.join(" and ")
             )
         })

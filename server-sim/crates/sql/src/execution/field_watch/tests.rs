@@ -15,6 +15,7 @@ fn records(stream: &str) -> Vec<Bytes> {
         "u" => vec![r#"{"id":1}"#.into(), r#"{"id":2}"#.into()],
         "long" => (0..2000).map(|n| if n == 1998 { r#"{"r\u0061re":1}"#.into() } else { format!(r#"{{"n":{n}}}"#) }).collect(),
         "digits" => (1..=10).map(|n| format!(r#"{{"n":"{n}","padded":"{n:02}"}}"#)).collect(),
+        "delays" => ["410", "35", "75"].iter().map(|n| format!(r#"{{"n":"{n}"}}"#)).collect(),
         "times" => vec![
             r#"{"same":"2024-01-15T10:00:00Z","at":"2024-01-15T10:00:00Z","local":"2024-01-15 10:00:00"}"#.into(),
             r#"{"same":"2024-01-15T11:00:00Z","at":"2024-01-15T10:00:00.500Z","local":"2024-01-15 10:00:00.5"}"#.into(),
@@ -163,9 +164,11 @@ fn times_that_are_ordered_as_text_cause_a_warning_if_their_formats_differ() {
 
 #[test]
 fn numbers_that_are_ordered_as_text_cause_a_warning_if_their_order_differs() {
-    let expected = "the numbers in n are strings, such as 9 and 10, and are ordered as text; write \
+    let expected = "the numbers in n are strings, such as 2 and 10, and are ordered as text; write \
                     CAST(n AS DOUBLE), or declare the column";
     assert_eq!(warnings("SELECT MAX(n) FROM digits"), [expected]);
+    // Each value is in the right order with the one before it.
+    assert_eq!(warnings("SELECT MAX(n) FROM delays"), [expected.replace("2 and 10", "410 and 75")]);
     assert_eq!(warnings("SELECT MAX(padded), MAX(CAST(n AS DOUBLE)) FROM digits"), [""; 0]);
 }
 

@@ -3,6 +3,8 @@
 use super::needs::Need;
 use crate::values::{Type, Value};
 use hstream_query::internal::Warning;
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 
 /// The values that are examined for each ordering.
 const MAX_VALUES: u32 = 1024;
@@ -15,7 +17,9 @@ const MAX_NUMBER_BYTES: usize = 40;
 #[derive(Debug)]
 pub(super) struct TextOrder {
     pub(super) fields: Vec<Need>,
-    /// The first time, or the latest number.
+    /// The numbers so far, by their text. Both have the same order.
+    numbers: BTreeMap<String, f64>,
+    /// The first time, or a number that causes the warning.
     earlier: Option<String>,
     /// A time that is written differently from it, or a number that is in the wrong order with it.
     other: Option<String>,
@@ -24,7 +28,7 @@ pub(super) struct TextOrder {
 
 impl TextOrder {
     pub(super) fn new(fields: Vec<Need>) -> TextOrder {
-        TextOrder { fields, earlier: None, other: None, remaining: MAX_VALUES }
+        TextOrder { fields, numbers: BTreeMap::new(), earlier: None, other: None, remaining: MAX_VALUES }
     }
 
     /// Whether further values can lead to a warning.
@@ -35,28 +39,51 @@ impl TextOrder {
     /// Examines a value. Returns whether it causes the warning.
     pub(super) fn add(&mut self, value: &Value<'_>) -> bool {
         self.remaining = self.remaining.saturating_sub(1);
-        let Value::Text(text) = value else {
-            if !value.is_null() {
-                self.remaining = 0;
-            }
-            return false;
+        let differs = match value {
+            Value::Text(text) => self.add_text(text),
+            _ if value.is_null() => Some(false),
+            _ => None,
         };
-        let text: &str = text;
-        let is_time = || notation(text).is_some() && Type::Timestamp.read(text).is_ok();
-        let differs = match self.earlier.as_deref() {
-            None => (number(text).is_some() || is_time()).then_some(false),
-            Some(earlier) => match number(earlier) {
-                Some(old) => number(text).map(|new| if earlier < text { old > new } else { old < new }),
-                None if notation(text) == notation(earlier) => return false,
-                None => is_time().then_some(true),
-            },
-        };
-        match differs {
-            Some(true) => (self.other, self.remaining) = (Some(text.to_owned()), 0),
-            Some(false) => self.earlier = Some(text.to_owned()),
-            None => self.remaining = 0,
+        if differs != Some(false) {
+            self.remaining = 0;
+        }
+        if !self.is_open() {
+            self.numbers.clear();
         }
         differs == Some(true)
+    }
+
+    /// Returns whether the text causes the warning, or `None` if the field has neither only numbers nor only times.
+    fn add_text(&mut self, text: &str) -> Option<bool> {
+        let is_time = || notation(text).is_some() && Type::Timestamp.read(text).is_ok();
+        match self.earlier.as_deref() {
+            Some(earlier) if notation(text) == notation(earlier) => return Some(false),
+            Some(_) if is_time() => {}
+            Some(_) => return None,
+            None if self.numbers.is_empty() && is_time() => {
+                self.earlier = Some(text.to_owned());
+                return Some(false);
+            }
+            None => {
+                let new = number(text)?;
+                self.earlier = self.misordered_number(text, new).cloned();
+                if self.earlier.is_none() {
+                    self.numbers.insert(text.to_owned(), new);
+                    return Some(false);
+                }
+            }
+        }
+        self.other = Some(text.to_owned());
+        Some(true)
+    }
+
+    /// Returns a neighbour in the order of texts that is on the other side in the order of numbers.
+    fn misordered_number(&self, text: &str, new: f64) -> Option<&String> {
+        let before = self.numbers.range::<str, _>((Unbounded, Excluded(text))).next_back();
+        let after = self.numbers.range::<str, _>((Excluded(text), Unbounded)).next();
+        let larger_before = before.filter(|(_, old)| **old > new);
+        let smaller_after = after.filter(|(_, old)| **old < new);
+        larger_before.or(smaller_after).map(|(old, _)| old)
     }
 
     pub(super) fn warning(&self) -> Option<Warning> {
