@@ -1,4 +1,4 @@
-"""Reads a captured table through the PostgreSQL port while its database is down."""
+"""Reads a captured table through the PostgreSQL port while its database is down, and after it has lost a column."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import server
 from copies import options
 
 SELECT = "SELECT total FROM stock"
+COUNT = "SELECT n FROM counted"
 
 
 def rows_or_refusal(session: psycopg.Connection[Any], sql: str = SELECT) -> Any:
@@ -50,5 +51,10 @@ def check() -> None:
         source.query("UPDATE items SET units = 6")
         server.poll("the recovery", lambda: has_result([(6,)]))
 
+        lenient.execute("CREATE VIEW counted AS SELECT count(*) AS n FROM items")
+        source.query("ALTER TABLE items DROP units; INSERT INTO items VALUES (2)")
+        server.poll("the migration", lambda: rows_or_refusal(lenient, COUNT) == [(2,)] or None)
+        server.poll("the refusal of a sum that lacks its column", lambda: rows_or_refusal(lenient) == "refused" or None)
+
         node.execute("PAUSE CONNECTOR shop")
-        server.poll("the pause", lambda: rows_or_refusal(lenient) == "refused" or None)
+        server.poll("the pause", lambda: rows_or_refusal(lenient, COUNT) == "refused" or None)

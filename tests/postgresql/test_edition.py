@@ -62,12 +62,16 @@ class Edition(unittest.TestCase):
             CREATE TABLE flown (k INT PRIMARY KEY, at TIMESTAMPTZ, day DATE DEFAULT current_date, note TEXT)
         """)
         create = "CREATE OR REPLACE VIEW flown_{} AS SELECT k, {} AS value FROM flown"
-        for value in ("at::date", "date_trunc('month', at)", "extract(hour FROM at)", "to_char(at, 'YYYY-MM-DD')"):
+        calendar = ["at::date", "date_trunc('month', at)", "extract(hour FROM at)", "to_char(at, 'YYYY-MM-DD')"]
+        for value in [*calendar, "at >= '2013-02-01'", "day::timestamptz"]:
             with self.assertRaisesRegex(psycopg.errors.FeatureNotSupported, "AT TIME ZONE 'America/New_York'"):
                 self.run_sql(create.format("refused", value))
-        for index, value in enumerate(
-            ["(at AT TIME ZONE 'America/New_York')::date", "at + interval '1 month'", "note::date", "day + 1"]
-        ):
+        remedies = [
+            "(at AT TIME ZONE 'America/New_York')::date",
+            "at >= '2013-02-01 00:00-05'",
+            "date_trunc('month', day::timestamp)::date",
+        ]
+        for index, value in enumerate([*remedies, "at + interval '1 month'", "note::date", "day + 1"]):
             self.run_sql(create.format(index, value))
         self.run_sql("SET hstream.utc_dates = on")
         self.run_sql(create.format("accepted", "at::date"))

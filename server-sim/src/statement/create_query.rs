@@ -10,8 +10,8 @@ use crate::query::{Definition, NewQuery, Parsed, QueryCreation, QueryTarget};
 pub(super) async fn create_query(node: &Access, creation: &QueryCreation, parsed: &Parsed) -> Result<Reply> {
     let queries = queries(node)?;
     let statement = parsed.statement_of(creation.clone());
-    let is_replacement = queries.replaced(&statement).is_some();
-    let chose_start = parsed.outline.has_start || is_replacement;
+    let replaced = queries.replaced(&statement);
+    let chose_start = parsed.outline.has_start || replaced.is_some();
     let other = queries.earlier_writer(&statement).filter(|other| {
         parsed.accepts_existing() && !other.terminated && other.check_see(node.caller()).is_ok()
     });
@@ -34,8 +34,8 @@ pub(super) async fn create_query(node: &Access, creation: &QueryCreation, parsed
         reply.side_warnings.extend(queries.skipped_by_stream_query(&created));
     }
     // Dropping a view and creating it again would otherwise be a silent way around a refused replacement.
-    if parsed.settings.keeps_totals && !is_replacement {
-        reply.side_warnings.extend(queries.trimmed_before_view(&created));
+    if parsed.settings.keeps_totals {
+        reply.side_warnings.extend(queries.trimmed_before_view(&created, replaced.as_deref()));
     }
     // With the edition, the same statement over a table runs once, and fills the columns by position.
     if parsed.settings.from_earliest

@@ -46,7 +46,7 @@ struct Basis {
     has_plan: bool,
     /// Whether the zone of the session can change its result.
     uses_zone: bool,
-    /// Whether that is because it takes the date or the time of day of an instant.
+    /// Whether that is because it converts between instants and dates or times of day.
     takes_dates: bool,
 }
 
@@ -117,7 +117,8 @@ impl Described {
         };
         let sql = parsed.text.clone();
         let uses_zone = !zone_uses.is_empty() && !settings.session.zone.is_utc();
-        let takes_dates = uses_zone && zone_uses.has(ZoneUse::Calendar);
+        let takes_dates =
+            uses_zone && (zone_uses.has(ZoneUse::Calendar) || zone_uses.has(ZoneUse::LocalTime));
         let basis = Mutex::new(Arc::new(Basis { settings, parsed, views, has_plan, uses_zone, takes_dates }));
         let parameters = types.iter().map(|known| known.unwrap_or(PgType::TEXT)).collect();
         Ok(Described {
@@ -235,7 +236,8 @@ fn utc_refusal(zone: Zone) -> ServerError {
          in {zone}; nothing was changed"
     );
     let hint = format!(
-        "Name the zone, as in (created_at AT TIME ZONE '{zone}')::date. To accept UTC, SET hstream.utc_dates = on."
+        "Name the zone, as in (created_at AT TIME ZONE '{zone}')::date, write literals with an offset, and truncate a \
+         date as a timestamp, as in date_trunc('month', day::timestamp). To accept UTC, SET hstream.utc_dates = on."
     );
     ServerError::new(Class::InvalidQuerySql, message).with_state(SqlState::Unsupported).with_hint(&hint)
 }

@@ -63,10 +63,18 @@ impl Queries {
         })
     }
 
-    /// Returns the warning for a new view that includes the stored records, if its streams have lost earlier ones.
-    pub(crate) fn trimmed_before_view(&self, view: &Definition) -> Option<String> {
+    /// Returns the warning for a view that begins to read streams from their start, if they have lost records.
+    pub(crate) fn trimmed_before_view(
+        &self,
+        view: &Definition,
+        replaced: Option<&Definition>,
+    ) -> Option<String> {
         let inputs = view.inputs();
-        let streams = inputs.iter().filter_map(Input::as_stream);
+        let earlier_inputs = replaced.map(Definition::inputs);
+        let is_new = |input: &&Input| {
+            earlier_inputs.iter().flat_map(|all| all.iter()).all(|known| !known.is_same_stream(input))
+        };
+        let streams = inputs.iter().filter(is_new).filter_map(Input::as_stream);
         let trimmed = streams.filter(|stream| stream.start.iter().any(|(_, start, _)| *start > FIRST_LSN));
         let names = Vec::from_iter(trimmed.map(|stream| stream.name.as_str()));
         (view.is_view && !names.is_empty() && self.is_from_earliest(view)).then(|| {

@@ -117,8 +117,8 @@ impl QueryContext {
         self.outdated_copies(query).into_iter().chain(incomplete).chain(hindered).chain(zones).collect()
     }
 
-    /// Returns the end of the warning for a query that names a column which has since been renamed or dropped.
-    fn lost_column_clause(&self, query: &Definition) -> Option<String> {
+    /// Returns a column that a query uses and its table no longer has, with its new name if it was renamed.
+    fn lost_column(&self, query: &Definition) -> Option<(String, Option<String>)> {
         query.all_copies().filter(|copy| copy.is_table).find_map(|copy| {
             let table = self.catalog.read().view(&copy.name).cloned()?;
             let (old, new) = (self.table_info(&copy.sql)?.schema, self.table_info(&table.sql)?);
@@ -126,10 +126,8 @@ impl QueryContext {
             let lost = names.find(|name| {
                 new.schema.position(name, true).is_none() && self.uses_column(query, &copy.name, name)
             })?;
-            Some(match new.lineage.former_names.get(&lost) {
-                Some(now) => format!("; column {lost} is now called {now}"),
-                None => format!("; column {lost} was dropped"),
-            })
+            let new_name = new.lineage.former_names.get(&lost).cloned();
+            Some((lost, new_name))
         })
     }
 
@@ -163,16 +161,24 @@ impl QueryContext {
             order: Vec::new(),
             scheduled: Vec::new(),
         };
-        found.visit(query).then(|| Warning {
-            reason: "outdated".to_owned(),
-            message: format!(
-                "{} has a copy of an earlier definition of {}, so it can differ from its SELECT; {}{}",
-                query.reader_id(),
-                Vec::from_iter(found.changed.iter().map(String::as_str)).join(" and "),
-                found.remedy(),
-                self.lost_column_clause(query).or_else(|| self.misfit_clause(query)).unwrap_or_default()
-            ),
-            ..Warning::default()
-        })
+        if !found.visit(query) {
+            return None;
+        }
+        let (clause, effect) = match self.lost_column(query) {
+            Some((lost, Some(now))) => (format!("; column {lost} is now called {now}"), Effect::Advice),
+            // Later rows lack its values, so a sum would stand still while a count continues.
+            Some((lost, None)) if found.scheduled.is_empty() => {
+                (format!("; column {lost} was dropped, so leave it out"), Effect::Incomplete)
+            }
+            Some((lost, None)) => (format!("; column {lost} was dropped"), Effect::Advice),
+            None => (self.misfit_clause(query).unwrap_or_default(), Effect::Advice),
+        };
+        let message = format!(
+            "{} has a copy of an earlier definition of {}, so it can differ from its SELECT; {}{clause}",
+            query.reader_id(),
+            Vec::from_iter(found.changed.iter().map(String::as_str)).join(" and "),
+            found.remedy(),
+        );
+        Some(Warning::new("outdated", message).with_effect(effect))
     }
 }
