@@ -20,6 +20,16 @@ impl EditionValues {
         EditionValues::of(EDITION, value.map(String::from_utf8_lossy).as_deref())
     }
 
+    /// Like [`EditionValues::of`], for the default of PostgreSQL sessions. It refuses an edition without their entries.
+    pub(crate) fn of_sessions(origin: &str, year: Option<&str>) -> Result<EditionValues, String> {
+        let values = EditionValues::of(origin, year)?;
+        if let Some(edition) = values.0.filter(|edition| !edition.has_scope(Scope::Session)) {
+            let newest = Edition::NEWEST;
+            return Err(format!("{origin}: edition {edition} has no entries for sessions; use {newest}"));
+        }
+        Ok(values)
+    }
+
     pub(crate) fn year(self) -> Option<u16> {
         self.0.map(Edition::year)
     }

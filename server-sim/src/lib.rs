@@ -17,8 +17,8 @@
 //! | `audit` | The audit log. |
 //! | `operations` | Operations on streams, subscriptions, queries and connectors, independently of the protocol. |
 //! | `statement` | Runs SQL statements, independently of the protocol. |
-//! | `postgres` | The PostgreSQL port. |
 //! | `edition` | Turns an edition into options, for the entrances that follow. |
+//! | `postgres` | The PostgreSQL port. |
 //! | `api` | gRPC. |
 //! | `http` | REST, the console, metrics and probes. |
 //! | `node` | Starts a node, connects the parts above, and stops it. |

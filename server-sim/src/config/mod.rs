@@ -28,7 +28,7 @@ use flags::Subcommand;
 use hstream_pgwire::SessionStart;
 use hstream_query::engine::{Dialect, Engine};
 use hstream_query::internal::{StateLimit, WithDefaultDialect};
-use hstreamdb_proto::edition::{Edition, Scope};
+use hstreamdb_proto::edition::Scope;
 use http::HostName;
 use std::mem::take;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -149,13 +149,7 @@ impl Arguments {
             .unwrap_or(defaults.is(Scope::Server, "postgres-client-time-zone", "true"));
         let session_year = self.postgres_edition.or(server.postgres_edition).map(|year| year.to_string());
         let EditionValues(session_edition) =
-            EditionValues::of("--postgres-edition", session_year.as_deref())?;
-        if let Some(edition) = session_edition.filter(|edition| !edition.has_scope(Scope::Session)) {
-            return Err(format!(
-                "--postgres-edition: edition {edition} has no entries for sessions; use {}",
-                Edition::NEWEST
-            ));
-        }
+            EditionValues::of_sessions("--postgres-edition", session_year.as_deref())?;
         let port = self.postgres_port.or(server.postgres_port).and_then(|port| port.0);
         let client_authorities = self.tls_ca_path.clone().or(server.tls_ca_path.clone());
         let internal_tls = self.internal_tls.over(server, client_authorities)?;
