@@ -15,11 +15,15 @@ const BACKLOG_BEGIN_AGE: Duration = Duration::from_millis(500);
 /// It ends when no record has been this old for [`BACKLOG_END_DELAY`]. A limit cuts the age to about a quarter.
 const BACKLOG_END_AGE: Duration = Duration::from_millis(50);
 const BACKLOG_END_DELAY: Duration = Duration::from_secs(2);
+/// In the order by shard, the lanes are keys until this long after a hold. Each change makes the server take the
+/// backlog back again.
+const KEY_LANES_DELAY: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Default)]
 pub(super) struct WorkloadMeter {
     sample: Workload,
     backlog_until: Option<Instant>,
+    key_lanes_until: Option<Instant>,
     /// The end of the ack timeout of the last records that were left without an outcome.
     pub skipped_until: Option<Instant>,
     pub failure_cost: FailureCost,
@@ -73,10 +77,13 @@ impl Deliveries {
         if begins || (self.workload.backlog_until > Some(now) && age >= BACKLOG_END_AGE) {
             self.workload.backlog_until = Some(now + BACKLOG_END_DELAY);
         }
+        if !self.holds.is_empty() {
+            self.workload.key_lanes_until = Some(now + KEY_LANES_DELAY);
+        }
         let lanes = match self.waits.order {
             Order::None => None,
             // The records behind a held one wait for their key, and must not crowd out the rest of their shard.
-            Order::Shard if !self.holds.is_empty() && !self.is_closed => Some(Lanes::Keys),
+            Order::Shard if self.workload.key_lanes_until > Some(now) && !self.is_closed => Some(Lanes::Keys),
             Order::Shard => Some(Lanes::Shards),
             Order::Key => Some(Lanes::Keys),
         };

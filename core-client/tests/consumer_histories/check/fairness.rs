@@ -66,6 +66,7 @@ fn excess_of_retries(timeline: &Timeline<'_>, worker: usize, waits: &[&Wait<'_>]
     let mean = records.iter().map(|record| record.handler_time).sum::<Duration>() / records.len() as u32;
     // The burst is measured in ordinary jobs. Each handler may also have one retry running and one prefetched.
     let tolerance = RETRY_BURST * mean * plan.slowness + 2 * plan.concurrency as u32 * longest + IDLE_LIMIT;
+    let may_fill_window = (timeline.plan.subscription.window as usize) < timeline.plan.keys;
     let mut excess = Duration::ZERO;
     for call in waits.chunk_by(|a, b| a.run.call == b.run.call) {
         let Wait { run, previous, .. } = call[0];
@@ -82,6 +83,8 @@ fn excess_of_retries(timeline: &Timeline<'_>, worker: usize, waits: &[&Wait<'_>]
             NEVER => excess = Duration::ZERO,
             // A held record is older than those that wait, so only its failed tries are in their way.
             _ if matches!(previous.outcome, Outcome::Held(_)) && !run.has_failed => {}
+            // Held records that fill the window keep the others out, whatever their tries take.
+            _ if matches!(previous.outcome, Outcome::Held(_)) && may_fill_window => {}
             since if since <= previous.end && is_last_handler && previous.outcome != Outcome::Dropped => {
                 excess += time(run)
             }
