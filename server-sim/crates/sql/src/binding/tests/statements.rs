@@ -230,7 +230,10 @@ fn the_statements_of_the_manual_are_valid() {
     for page in ["queries", "expressions", "joins", "ranking", "subqueries", "windows"] {
         let path = format!("{}/../../../docs/reference/sql/{page}.md", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(path).unwrap();
-        let blocks = text.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next());
+        // The tests of the guides run the example, whose statements depend on each other.
+        let sections = text.split("\n## ").filter(|section| !section.starts_with("Example\n"));
+        let block_starts = sections.flat_map(|section| section.split("```sql\n").skip(1));
+        let blocks = block_starts.filter_map(|rest| rest.split("```").next());
         let statements: Vec<_> = blocks.flat_map(|block| block.split_terminator(";\n")).collect();
         assert!(!statements.is_empty(), "{page}");
         for text in statements {
