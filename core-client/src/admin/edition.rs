@@ -1,7 +1,7 @@
 //! Keeps the meaning of SQL and of new connectors under an edition, when nodes run a release without that edition.
 //!
-//! A node with the edition gets the call if there is one. Otherwise edition 2027 refuses the calls whose result it would
-//! change, and a later edition refuses all.
+//! A node with the edition gets the call if there is one. Otherwise edition 2027 refuses the calls whose result it
+//! would change, and a later edition refuses all.
 
 use super::relations::Relations;
 use crate::{

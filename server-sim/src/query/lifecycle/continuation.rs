@@ -84,8 +84,8 @@ impl Queries {
         Ok(Continuation::Resume { notice: Some(notice) })
     }
 
-    /// Whether a view may be rebuilt although its statement needs no rebuild. That outdates its readers. Programs repeat
-    /// their definitions with `STATE = REBUILD` at each start, and those of the readers would then be refused.
+    /// Whether a view may be rebuilt although its statement needs no rebuild. That outdates its readers. Programs
+    /// repeat their definitions with `STATE = REBUILD` at each start, and those of the readers would then be refused.
     pub(super) fn may_rebuild_unchanged(&self, view: &Definition, new: &NewStatement) -> bool {
         let options = new.server_options;
         let is_requested =

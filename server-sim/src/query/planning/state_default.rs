@@ -25,7 +25,7 @@ impl Queries {
     /// Gives a statement the default of `STATE`. It is never a part of the stored text.
     ///
     /// # Errors
-    /// The statement needs `START`; [`Class::QueryNeedsUpgrade`] if a node would not apply its `STATE` as this one does.
+    /// The statement needs `START`; [`Class::QueryNeedsUpgrade`] if a node would apply its `STATE` differently.
     pub(crate) async fn protect_totals(
         &self,
         caller: &Principal,
