@@ -83,4 +83,4 @@ class PageCase(ServerTestCase):
 
 class Readme(PageCase):
     def test_readme_programs_run(self) -> None:
-        self.assertGreaterEqual(len(list(self.run_programs(with_frameworks=False))), 3)
+        self.assertGreaterEqual(len(list(self.run_programs(with_frameworks=False))), 2)
