@@ -53,7 +53,12 @@ async fn streams_default_to_three_replicas_and_check_names_degraded_streams() {
     // Wait until other peers take over the killed peer's leadership.
     nats.ready().await.unwrap();
 
-    client.create_stream(one_copy("new", 8)).await.unwrap();
+    // The first call may meet an election. None would succeed if a shard needed the killed peer.
+    eventually("a new stream avoids the killed peer", DEADLINE, || {
+        let mut client = client.clone();
+        async move { client.create_stream(one_copy("new", 8)).await.map(drop).map_err(|error| error.to_string()) }
+    })
+    .await;
     for shard in shards(client, "new").await {
         append(client, shard, "x").await;
     }
