@@ -7,7 +7,7 @@ use hstream_testkit::{eventually, server_binary};
 use hstreamdb::{Client, ErrorKind, Record, StreamOptions};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
+#[ignore = "needs the server of release 0.9; make test-all PARTS=upgrade builds it and runs this test"]
 async fn sql_with_edition_2028_works_once_one_node_has_it() {
     let old = preceding_server();
     let folder = tempfile::tempdir().unwrap();
