@@ -497,9 +497,19 @@ impl ClientBuilder {
         self
     }
 
+    /// Like `in_memory_network`, for nodes on one host. `connect` receives the node's port.
+    #[doc(hidden)]
+    pub fn in_memory_connector<F, Fut>(self, connect: F) -> Self
+    where
+        F: Fn(u16) -> Fut + Send + Sync + 'static,
+        Fut: Future<Output = io::Result<tokio::io::DuplexStream>> + Send + 'static,
+    {
+        self.in_memory_network(move |address| connect(address.port()))
+    }
+
     /// Replaces TCP with in-memory connections, for tests on simulated time.
     #[doc(hidden)]
-    pub fn in_memory_connector<F, Fut>(mut self, connect: F) -> Self
+    pub fn in_memory_network<F, Fut>(mut self, connect: F) -> Self
     where
         F: Fn(SocketAddr) -> Fut + Send + Sync + 'static,
         Fut: Future<Output = io::Result<tokio::io::DuplexStream>> + Send + 'static,

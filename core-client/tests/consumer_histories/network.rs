@@ -142,7 +142,7 @@ impl Network {
         let (network, machine, [first, second]) = (self.clone(), machine.clone(), self.ports);
         Client::builder()
             .url(format!("hstream://127.0.0.1:{first},127.0.0.1:{second}"))
-            .in_memory_connector(move |address| network.clone().connect(machine.clone(), address.port()))
+            .in_memory_connector(move |port| network.clone().connect(machine.clone(), port))
     }
 
     /// Simulates the TCP handshake, and connects through the links of both machines.

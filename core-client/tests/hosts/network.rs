@@ -48,7 +48,7 @@ impl Network {
         let connecting = self.clone();
         Client::builder()
             .name_resolver(move |name| resolving.clone().resolve(name))
-            .in_memory_connector(move |address| connecting.clone().connect(address))
+            .in_memory_network(move |address| connecting.clone().connect(address))
     }
 
     async fn resolve(self, name: String) -> io::Result<Vec<IpAddr>> {

@@ -222,8 +222,7 @@ pub fn closed_address() -> std::net::SocketAddr {
 /// the timeouts are so long that a busy machine does not look like a fault.
 pub fn client_builder() -> ClientBuilder {
     if net::is_simulated() {
-        return Client::builder()
-            .in_memory_connector(|address| async move { net::connect_in_memory(address.port()) });
+        return Client::builder().in_memory_connector(|port| async move { net::connect_in_memory(port) });
     }
     let builder =
         Client::builder().connect_timeout(HANG_TIMEOUT).unwrap().request_timeout(HANG_TIMEOUT).unwrap();
