@@ -106,6 +106,8 @@ def test_the_schema_knows_every_value_and_no_other() -> None:
         ({"internalTls": {"secret": "a", "certManager": True}}, ["either secret or certManager"]),
         ({"internalTls": {"secret": "a"}, "tls": {"secret": "a"}}, ["a Secret and a CA of its own"]),
         ({"overlays": {"peers": {}}}, ["'peers'", "'nats'"]),
+        ({"overlays": {"nodes": {"container": {"env": [{"name": "A", "value": 443}]}}}}, ["/env/0/value", "string"]),
+        ({"overlays": {"nats": {"spec": {"nodeSelector": {"ssd": True}}}}}, ["/nodeSelector/ssd", "string"]),
         ({"overlays": {"nodes": {"env": []}}}, ["'env'", "'container'"]),
         ({"overlays": {"jobs": {"metadata": {"labels": {"a": True}}}}}, ["/overlays/jobs/metadata/labels/a", "string"]),
         (

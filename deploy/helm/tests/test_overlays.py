@@ -44,6 +44,27 @@ def test_named_items_are_merged_and_new_ones_follow_those_of_the_chart() -> None
     assert node({"spec": {"containers": [sidecar], "volumes": volumes}, "container": container}) == expected
 
 
+def test_a_new_source_or_probe_handler_replaces_that_of_the_chart() -> None:
+    variables = [
+        {"name": "NATS_PASSWORD", "value": "secret"},
+        {"name": "HSTREAM_STORE", "valueFrom": {"secretKeyRef": {"name": "ours", "key": "url"}}},
+    ]
+    volume = {"name": "tmp", "csi": {"driver": "ours"}}
+    container = {"env": variables, "livenessProbe": {"tcpSocket": {"port": 6570}}}
+    spec = node({"spec": {"volumes": [volume]}, "container": container})["spec"]
+    assert volume in spec["volumes"]
+    assert all(variable in spec["containers"][0]["env"] for variable in variables)
+    expected = node({})["spec"]["containers"][0]["livenessProbe"]
+    del expected["httpGet"]
+    assert spec["containers"][0]["livenessProbe"] == {**expected, "tcpSocket": {"port": 6570}}
+
+
+def test_gomemlimit_follows_the_memory_limit_of_an_overlay() -> None:
+    overlays = {"nats": {"container": {"resources": {"limits": {"memory": "1G"}}}}}
+    peer = Release({"overlays": overlays}).pods()["StatefulSet/hstream-nats"]
+    assert {"name": "GOMEMLIMIT", "value": "850000000"} in peer["spec"]["containers"][0]["env"]
+
+
 def test_other_lists_and_scalars_are_replaced_even_by_empty_ones() -> None:
     overlay = {"spec": {"tolerations": [], "shareProcessNamespace": False, "nodeSelector": {"disk": "ssd"}}}
     spec = node(overlay, tolerations=[{"operator": "Exists"}], nodeSelector={"disk": "hdd", "zone": "a"})["spec"]

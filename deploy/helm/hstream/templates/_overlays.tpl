@@ -24,6 +24,14 @@
 {{- $target := index . 0 -}}
 {{- $itemKeys := dict "containers" "name" "initContainers" "name" "env" "name" "volumes" "name" "imagePullSecrets" "name"
     "ports" "name" "volumeMounts" "mountPath" -}}
+{{- /* Kubernetes accepts only one field of each group. */ -}}
+{{- range $group := list (list "value" "valueFrom") (list "exec" "grpc" "httpGet" "sleep" "tcpSocket") -}}
+{{- range $field, $new := index $ 1 -}}
+{{- if and (has $field $group) (not (kindIs "invalid" $new)) -}}
+{{- range without $group $field }}{{ $_ := unset $target . }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
 {{- range $field, $new := index . 1 -}}
 {{- $old := get $target $field -}}
 {{- if and (kindIs "map" $old) (kindIs "map" $new) -}}
@@ -35,6 +43,10 @@
 {{- $match := dict -}}
 {{- range $old -}}
 {{- if eq (get . $key) (get $item $key) }}{{ $match = . }}{{ end -}}
+{{- end -}}
+{{- /* A volume has only one source. */ -}}
+{{- if and (eq $field "volumes") (omit $item "name") -}}
+{{- range keys $match }}{{ if not (hasKey $item .) }}{{ $_ := unset $match . }}{{ end }}{{ end -}}
 {{- end -}}
 {{- if $match }}{{ include "hstream.merge" (list $match $item) }}{{ else }}{{ $items = append $items $item }}{{ end -}}
 {{- end -}}

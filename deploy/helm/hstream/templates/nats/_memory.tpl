@@ -1,6 +1,7 @@
 {{/* GOMEMLIMIT of a peer, in bytes. Without it, the Go heap grows until Kubernetes kills the process. */}}
 {{- define "hstream.nats-memory" -}}
-{{- $limit := ((.Values.nats.resources | default dict).limits | default dict).memory | default 0 | toString -}}
+{{- $limit := ((.Values.nats.resources | default dict).limits | default dict).memory | default 0 -}}
+{{- $limit = ((((((.Values.overlays).nats).container).resources).limits).memory) | default $limit | toString -}}
 {{- if .Values.nats.goMemLimit -}}
 {{- .Values.nats.goMemLimit -}}
 {{- else -}}
