@@ -431,6 +431,22 @@ tests:
               summary: "The server certificate of node a has expired"
               description: "New connections fail until it is renewed."
 
+  - name: failed handshakes between nodes alert only if they continue
+    interval: 1m
+    input_series:
+      - series: hstream_internal_handshake_failures_total{instance="a"}
+        values: "0+1x30"
+      - series: hstream_internal_handshake_failures_total{instance="b"}
+        values: "0x5 20x25"
+    alert_rule_test:
+      - alertname: HStreamNodeHandshakesFail
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: "TLS keeps failing on the internal port of node a"
+              description: "Its log names the other address and the cause. Correct the certificates before you restart a node."
+
   - name: a stream is one alert if it stays well above its size limit
     interval: 1m
     input_series:

@@ -315,6 +315,15 @@ groups:
           summary: "The {{ $labels.certificate }} certificate of node {{ $labels.instance }} has expired"
           description: "New connections fail until it is renewed."
 
+      - alert: HStreamNodeHandshakesFail
+        # Open connections keep working, so calls may fail only after the next restart.
+        expr: increase(hstream_internal_handshake_failures_total[5m]) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "TLS keeps failing on the internal port of node {{ $labels.instance }}"
+          description: "Its log names the other address and the cause. Correct the certificates before you restart a node."
+
   # Needs kube-state-metrics. The chart's CronJob has a name that ends with -backup.
   - name: hstream-backup
     rules:
