@@ -27,6 +27,8 @@ pub(super) struct View {
     pub(super) has_unknown_holders: bool,
     /// Whether the node has waited long enough for every unrenewed lease to expire.
     pub(super) leases_expired: bool,
+    /// Whether an unknown lease holder may still be renewing its lease.
+    pub(super) has_active_holders: bool,
 }
 
 /// The next bootstrap step.
@@ -51,6 +53,8 @@ pub(super) enum WaitReason {
     LivePeer,
     /// Some lease holders are still unknown, so this node would treat their resources as unowned.
     Peers,
+    /// Other nodes run, but this one reaches none. Both sides would keep taking each other's resources.
+    CutOff,
 }
 
 pub(super) fn decide(view: &View) -> Next {
@@ -67,6 +71,8 @@ pub(super) fn decide(view: &View) -> Next {
     }
     if view.has_unknown_holders && !view.leases_expired {
         Next::Await(WaitReason::Peers)
+    } else if view.has_active_holders && !view.has_live_peer {
+        Next::Await(WaitReason::CutOff)
     } else {
         Next::Serve
     }
@@ -84,6 +90,7 @@ mod tests {
         has_live_peer: false,
         has_unknown_holders: false,
         leases_expired: false,
+        has_active_holders: false,
     };
 
     #[test]
@@ -131,5 +138,13 @@ mod tests {
             assert_eq!(decide(&View { has_unknown_holders: false, ..back }), Next::Serve);
             assert_eq!(decide(&View { leases_expired: true, ..back }), Next::Serve);
         }
+    }
+
+    #[test]
+    fn active_holders_stop_only_a_node_that_reaches_no_other() {
+        let late = View { founded: true, has_unknown_holders: true, leases_expired: true, ..VIEW };
+        let cut_off = View { has_active_holders: true, ..late };
+        assert_eq!(decide(&cut_off), Next::Await(WaitReason::CutOff));
+        assert_eq!(decide(&View { has_live_peer: true, ..cut_off }), Next::Serve);
     }
 }

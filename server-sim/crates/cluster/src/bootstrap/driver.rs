@@ -2,13 +2,15 @@
 
 use super::decision::{Next, Role, View, WaitReason, decide};
 use super::error::BootstrapError;
+use super::holders::UnknownHolders;
 use super::markers;
 use super::progress::Progress;
 use super::record::{self, Record};
 use super::start::BootstrapStart;
-use crate::ownership::lease_holders;
-use crate::{MemberState, Members, Seed};
+use crate::ownership::lease_versions;
+use crate::{MemberState, Members, NodeId, Seed};
 use hstream_store::{MetaStore, MetaWatch, WatchEvent, background};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +28,7 @@ struct Driver {
     progress: Arc<Progress>,
     /// This node's role, once it is certain.
     role: Option<Role>,
+    holders: UnknownHolders,
     /// The last logged state and its time.
     logged: Option<(LogState, Instant)>,
 }
@@ -42,7 +45,8 @@ pub(super) fn spawn(
     progress: Arc<Progress>,
     stop: CancellationToken,
 ) {
-    let mut driver = Driver { start, changes, progress, role: None, logged: None };
+    let mut driver =
+        Driver { start, changes, progress, role: None, holders: UnknownHolders::new(), logged: None };
     background::spawn(async move {
         tokio::select! {
             () = stop.cancelled() => {}
@@ -95,15 +99,18 @@ impl Driver {
         let has_live_peer = others.any(|member| member.state == MemberState::Alive);
         let founded = self.progress.is_founded();
         let leases_expired = self.progress.began.elapsed() >= self.start.lapse;
+        // The leases and the seeds need I/O, so read them only when they affect the decision.
+        let reads_leases = founded && !(leases_expired && has_live_peer);
+        if reads_leases {
+            self.holders.note(unknown_leases(&*self.start.meta, &members).await);
+        }
         View {
             role,
             auto_init: self.start.auto_init,
             founded,
-            // These two need I/O, so compute them only when they affect the decision.
             seeds_up: !founded && self.start.auto_init && all_up(&self.start, &members).await,
-            has_unknown_holders: founded
-                && !leases_expired
-                && has_unknown_holders(&*self.start.meta, &members).await,
+            has_unknown_holders: reads_leases && self.holders.exist(),
+            has_active_holders: reads_leases && self.holders.are_active(self.start.lapse),
             has_live_peer,
             leases_expired,
         }
@@ -167,6 +174,11 @@ impl Driver {
             LogState::WaitReason(WaitReason::Peers) => {
                 tracing::info!(%node, "waiting for the nodes that hold leases, or for their leases to expire");
             }
+            LogState::WaitReason(WaitReason::CutOff) => tracing::warn!(
+                %node,
+                "this node does not serve, because it reaches none of the nodes that hold leases in its store; check \
+                 the network, the certificates and the seeds {seeds}"
+            ),
             LogState::Error(error) => tracing::error!(%node, "this node cannot serve yet: {error}"),
         }
         self.logged = Some((what, Instant::now()));
@@ -190,8 +202,9 @@ async fn all_up(start: &BootstrapStart, members: &Members) -> bool {
     true
 }
 
-/// Whether a lease holder is missing from `members`. Also true if the store fails, because waiting is safer.
-async fn has_unknown_holders(meta: &dyn MetaStore, members: &Members) -> bool {
-    let Ok(holders) = lease_holders(meta).await else { return true };
-    holders.into_iter().any(|holder| members.get(holder).is_none())
+/// Returns the versions of the leases whose holders are missing from `members`, or `None` if the store fails.
+async fn unknown_leases(meta: &dyn MetaStore, members: &Members) -> Option<BTreeMap<NodeId, u64>> {
+    let mut versions = lease_versions(meta).await.ok()?;
+    versions.retain(|holder, _| members.get(*holder).is_none());
+    Some(versions)
 }

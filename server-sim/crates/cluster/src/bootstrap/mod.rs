@@ -7,6 +7,7 @@
 mod decision;
 mod driver;
 mod error;
+mod holders;
 mod markers;
 mod progress;
 mod record;

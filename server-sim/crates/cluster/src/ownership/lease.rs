@@ -150,11 +150,17 @@ impl LeaseRecord {
 /// # Errors
 /// Returns any error from the store.
 pub async fn lease_holders(meta: &dyn MetaStore) -> Result<Vec<NodeId>, StoreError> {
+    Ok(lease_versions(meta).await?.into_keys().collect())
+}
+
+/// Like [`lease_holders`], with the version of each lease in the store.
+pub(crate) async fn lease_versions(meta: &dyn MetaStore) -> Result<BTreeMap<NodeId, u64>, StoreError> {
     let found = meta.list(LEASE_PREFIX).await?;
     let held = found
         .iter()
         .filter(|(_, found)| LeaseRecord::decode(&found.value).is_none_or(|record| !record.is_over()));
-    Ok(held.filter_map(|(key, _)| key.strip_prefix(LEASE_PREFIX)?.parse().ok().map(NodeId)).collect())
+    let holder = |key: &str| key.strip_prefix(LEASE_PREFIX)?.parse().ok().map(NodeId);
+    Ok(held.filter_map(|(key, found)| Some((holder(key)?, found.version))).collect())
 }
 
 /// Marks all sessions as ended.

@@ -51,6 +51,7 @@ mod writes;
 
 pub use call_key::{CallKey, SIGNATURE};
 pub use claim::{Claim, ClaimError};
+pub(crate) use lease::lease_versions;
 pub use lease::{end_sessions, lease_holders};
 pub use owners::Ownership;
 pub use resource::{Kind, Resource};
