@@ -56,6 +56,17 @@ class Edition(unittest.TestCase):
         with self.assertRaises(psycopg.errors.DuplicateTable):
             self.run_sql("CREATE STREAM kept (n INT)")
 
+    def test_a_new_view_over_a_trimmed_stream_warns(self) -> None:
+        self.run_sql("CREATE STREAM cut (n INT); INSERT INTO cut VALUES (1)")
+        server = ours().server
+        assert server
+        server.request("/v1/streams/cut/trim", {"before": "latest"})
+        notices: list[Any] = []
+        self.session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        self.run_sql("CREATE VIEW cut_sum AS SELECT sum(n) AS n FROM cut")
+        self.assertEqual(1, len(notices), notices)
+        self.assertRegex(notices[0], "^the view lacks the records that a trim")
+
     def test_a_view_that_would_take_dates_in_utc_is_refused(self) -> None:
         self.run_sql("""
             SET TIME ZONE 'America/New_York';

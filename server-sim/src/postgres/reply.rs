@@ -35,7 +35,9 @@ pub(super) fn change_tag(sql: &str) -> &'static str {
 
 /// Returns the rows of `RETURNING`, and the warnings.
 pub(super) fn page(reply: Reply) -> Page {
-    Page { rows: reply.returned.unwrap_or_default().rows, warnings: reply.warnings, ..Page::default() }
+    let Reply { returned, mut warnings, side_warnings, .. } = reply;
+    warnings.extend(side_warnings);
+    Page { rows: returned.unwrap_or_default().rows, warnings, ..Page::default() }
 }
 
 /// The form of the result of `SHOW`, `DESCRIBE` or `EXPLAIN`.
