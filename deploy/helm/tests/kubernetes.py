@@ -33,7 +33,11 @@ class Kubernetes:
         self._network, self._folder, self._namespace, self._machine = network, folder, namespace, machine
         search = f"{namespace}.{DOMAIN} {DOMAIN} cluster.local"
         machine.resolver = f"nameserver {MACHINE}\nsearch {search}\noptions ndots:5\n"
-        self._names = Names(MACHINE, self._look_up)
+        self._names = Names(MACHINE, self._look_up, lambda: machine.speed)
+
+    def use_real_times(self) -> None:
+        """Caches names and delays probes for as long as a real cluster does."""
+        self._machine.speed = 1
 
     def apply(self, objects: List[Object]) -> None:
         """Stores objects, replacing those of the same kind and name. Starts nothing."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 import shutil
 import tempfile
+import time
 from base64 import b64decode
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -29,6 +30,8 @@ class Machine:
     resolver: str = ""
     #: Service link environment variables.
     links: Dict[str, str] = field(default_factory=dict)
+    #: How much shorter the DNS cache and the initial delays of probes are than in a real cluster.
+    speed: float = 15
 
 
 class Pod:
@@ -50,6 +53,7 @@ class Pod:
         self._ports = {port["name"]: port["containerPort"] for port in only.get("ports", [])}
         self._has_started = "startupProbe" not in only
         self.container = self._start(only)
+        self._started = time.monotonic()
 
     def passes(self, which: str) -> bool:
         """Runs the named probe. An undefined probe passes."""
@@ -58,6 +62,9 @@ class Pod:
 
     def is_ready(self) -> bool:
         """Whether the pod is ready. The startup probe must have passed once."""
+        delay = self._description.get("startupProbe", {}).get("initialDelaySeconds", 0)
+        if not self._has_started and time.monotonic() - self._started < delay / self._machine.speed:
+            return False
         self._has_started = self._has_started or self.passes("startupProbe")
         return self._has_started and self.passes("readinessProbe")
 

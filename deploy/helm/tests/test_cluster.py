@@ -56,6 +56,18 @@ def test_nodes_are_live_but_unready_until_nats_and_seeds_are_up(kubernetes: Kube
     kubernetes.await_ready()
 
 
+def test_nodes_keep_their_leases_while_dns_has_the_addresses_of_replaced_peers(kubernetes: Kubernetes) -> None:
+    kubernetes.apply(Release().objects)
+    kubernetes.start_all()
+    kubernetes.await_ready()
+    kubernetes.use_real_times()
+    for name in reversed(PEERS):
+        kubernetes.replace(name)
+        kubernetes.await_ready(name, within=120)
+    kubernetes.await_ready()
+    assert [name for name in NODES if kubernetes.pods[name].says("the lease expired")] == []
+
+
 def test_records_survive_a_rolling_replacement_of_all_pods(kubernetes: Kubernetes) -> None:
     kubernetes.apply(Release({"nats": {"lameDuck": True}}).objects)
     kubernetes.start_all()

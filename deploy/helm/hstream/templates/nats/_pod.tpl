@@ -58,6 +58,10 @@ spec:
       # Until everything that this peer has a copy of is up to date: the next one is stopped only then.
       startupProbe:
         httpGet: { path: /healthz, port: state }
+        {{- if gt (int .Values.nats.replicaCount) 1 }}
+        # Cluster DNS keeps the address of a replaced pod for 30 s. After a faster rollout, the nodes would know no peer's address.
+        initialDelaySeconds: 30
+        {{- end }}
         periodSeconds: 5
         timeoutSeconds: 5
         failureThreshold: 720
