@@ -57,8 +57,6 @@ nats:
   goMemLimit: ""
   # Disconnects a frozen peer within 10 s. Otherwise it slows reads for up to 90 s (docs/reference/server/jetstream.md).
   fastPings: false
-  # Stops a peer in lame duck mode, which gives it time to hand over its streams. It has no effect on a single peer.
-  lameDuck: false
   # Keys of the Secret that hold valid passwords. The nodes use the first. See docs/reference/server/kubernetes.md to rotate the password.
   passwordKeys: [nats-password]
   # A sidecar container that serves each peer's metrics on port 7777 (docs/reference/server/metrics.md).

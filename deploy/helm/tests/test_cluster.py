@@ -69,7 +69,7 @@ def test_nodes_keep_their_leases_while_dns_has_the_addresses_of_replaced_peers(k
 
 
 def test_records_survive_a_rolling_replacement_of_all_pods(kubernetes: Kubernetes) -> None:
-    kubernetes.apply(Release({"nats": {"lameDuck": True}}).objects)
+    kubernetes.apply(Release().objects)
     kubernetes.start_all()
     assert sorted(kubernetes.pods) == sorted(NODES + PEERS)
     kubernetes.await_ready()
@@ -77,11 +77,9 @@ def test_records_survive_a_rolling_replacement_of_all_pods(kubernetes: Kubernete
     records = Records(kubernetes, "orders")
     records.create()
     records.append("before")
-    peers = [kubernetes.pods[name] for name in PEERS]
     for name in NODES + PEERS:
         kubernetes.replace(name)
         kubernetes.await_ready(name)
-    assert all(peer.says("Entering lame duck mode") for peer in peers)
     records.append("after")
     assert records.read("after") == ["before", "after"]
 

@@ -60,12 +60,6 @@ def test_short_route_pings_are_an_option() -> None:
     )
 
 
-def test_lame_duck_mode_is_an_option_for_several_peers() -> None:
-    assert "preStop" in containers({"lameDuck": True})["nats"]["lifecycle"]
-    assert "lifecycle" not in containers({})["nats"]
-    assert "lifecycle" not in containers({"lameDuck": True, "replicaCount": 1})["nats"], "no other peer takes over"
-
-
 def test_every_password_is_valid_and_nodes_use_the_first() -> None:
     def users(keys: List[str]) -> List[str]:
         release = Release({"nats": {"passwordKeys": keys}})

@@ -51,12 +51,6 @@ accounts {
   }
 }
 {{- if gt $peers 1 }}
-{{- if .Values.nats.lameDuck }}
-
-# Nodes stay until the peer closes their connections, so it begins soon. 30 s is the minimum, and few connections take less.
-lame_duck_grace_period: 2s
-lame_duck_duration: 30s
-{{- end }}
 
 cluster {
   name: {{ include "hstream.nats" . }}

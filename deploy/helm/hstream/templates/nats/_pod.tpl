@@ -49,12 +49,6 @@ spec:
           containerPort: 6222
         - name: state
           containerPort: 8222
-      {{- if and .Values.nats.lameDuck (gt (int .Values.nats.replicaCount) 1) }}
-      # NATS is process 1. In this mode it ignores the SIGTERM that follows, and exits when it has closed all connections.
-      lifecycle:
-        preStop:
-          exec: { command: [nats-server, --signal, ldm=1] }
-      {{- end }}
       # Until everything that this peer has a copy of is up to date: the next one is stopped only then.
       startupProbe:
         httpGet: { path: /healthz, port: state }
