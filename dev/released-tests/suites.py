@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import subprocess
 from collections.abc import Callable, Iterator
@@ -113,8 +114,13 @@ def conformance(checkout: Checkout) -> Iterator[Group]:
         names = [test.partition(": ")[2] for test in tests] or [""]
         return [[runner, "--jobs=4", "--languages", language, "--only", name] for name in names]
 
+    # A name can contain the colon that also precedes the cause of a failure.
+    files = (checkout.folder / "tests/conformance/scenarios").glob("*.json")
+    scenarios = sorted((json.loads(file.read_text("utf-8"))["name"] for file in files), key=len, reverse=True)
+    known = "|".join(map(re.escape, scenarios))
+
     def parse(output: str) -> Outcomes | None:
-        found = re.findall(r"^(FAIL|ok) +(\w+: .*?)(?: \(cannot: |: |$)", output, re.MULTILINE)
+        found = re.findall(rf"^(FAIL|ok) +(\w+: (?:{known}|.*?))(?: \(|: |$)", output, re.MULTILINE)
         outcomes = {test: "passed" if word == "ok" else "failed" for word, test in sorted(found, reverse=True)}
         return outcomes if re.search(r"^conformance: \d+ passed", output, re.MULTILINE) else None
 
