@@ -27,11 +27,9 @@ pub mod types;
 mod wire;
 
 #[doc(hidden)]
-#[doc(hidden)]
-pub use backend::SessionStart;
 pub use backend::{
     Acceptor, Backend, CancelKey, Column, CopyIn, Description, Handle, Kind, Login, Memory, Outcome, Page,
-    Pages, Parameters, Socket, Statement,
+    Pages, Parameters, SessionStart, Socket, Statement,
 };
 #[doc(hidden)]
 pub use commands::Settings;
