@@ -74,6 +74,8 @@ finish() {
     exit $((failed > 0))
 }
 
+# The new server runs the connectors in its folder, which `cargo test` does not build.
+dev/build.sh -p hstream-source -p hstream-destination || exit 1
 tests=$(list_tests | grep -e "^[^ ]*${1:-}") || {
     echo "upgrade: no tests were found" >&2
     exit 1
