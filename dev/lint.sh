@@ -28,6 +28,8 @@ lint_others() {
     .setup/py/bin/ruff format -q --check bindings-python deploy dev examples server-sim tests
     .setup/py/bin/ruff check -q bindings-python deploy dev examples server-sim tests
     bindings-python/types.sh
+    # The site imports the stubs as modules, which is stricter than a type checker.
+    dev/site/build.sh python >/dev/null
 
     # JavaScript and TypeScript.
     (

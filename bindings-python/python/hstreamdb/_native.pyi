@@ -80,9 +80,6 @@ class _Values(Protocol):
     def __len__(self) -> int: ...
     def count(self, __value: Any) -> int: ...
 
-class _Records(Iterator["ReceivedRecord[_T]"], AsyncIterator["ReceivedRecord[_T]"], Protocol[_T]):
-    """The records of a consumer. Use `async for`, or `for` with `hstreamdb.sync`."""
-
 #: A sequence for `$1` and `?`, or a mapping for `$name` and `:name`.
 Params = Union[None, _Values, Mapping[str, object]]
 Token = Union[str, Tuple[str, Seconds]]
@@ -100,6 +97,12 @@ _R = TypeVar("_R", default=Dict[str, Any])
 _V = TypeVar("_V")
 _V_co = TypeVar("_V_co", covariant=True)
 _V_contra = TypeVar("_V_contra", contravariant=True)
+
+class _Records(Iterator["ReceivedRecord[_T]"], Protocol[_T]):
+    """The records of a consumer. Use `async for`, or `for` with `hstreamdb.sync`."""
+
+    def __aiter__(self) -> AsyncIterator[ReceivedRecord[_T]]: ...
+    def __anext__(self) -> Awaitable[ReceivedRecord[_T]]: ...
 
 class _TypeAdapter(Protocol[_V_co]):
     def validate_python(self, __value: Any) -> _V_co: ...
