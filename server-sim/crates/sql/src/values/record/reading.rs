@@ -360,8 +360,8 @@ fn header_and_fields<'a>(
         return Ok((header, Fields::Stored(payload)));
     }
     let start = converted.len();
-    let is_rounded =
-        struct_codec::write_wanted(converted, payload, is_wanted).map_err(|error| error.to_string())?;
+    let is_rounded = struct_codec::write_wanted(converted, payload, is_wanted)
+        .map_err(|error| format!("the payload is not a JSON object: {error}"))?;
     let range = start..converted.len();
     Ok((header, if is_rounded { Fields::Rounded(range) } else { Fields::Converted(range) }))
 }
