@@ -42,6 +42,7 @@ mod table;
 mod tally;
 mod value;
 mod watch;
+mod watchdog;
 mod wire;
 
 use crate::{

@@ -1,6 +1,6 @@
 //! Polls the catalog for changes that the log does not report, such as a new table or the migration of an idle one.
 
-use super::{config::Config, session, survey::Survey, wire::Transport};
+use super::{config::Config, session, survey::Survey, watchdog::Watchdog, wire::Transport};
 use hstream_airbyte::{
     failure::{Failure, Result},
     output,
@@ -22,6 +22,10 @@ const SURVEY_INTERVAL: Duration = Duration::from_secs(10);
 /// With a large catalog, the intervals grow so that the checks take at most one part in this many of the time.
 const IDLE_FACTOR: u32 = 50;
 const LONGEST_INTERVAL: Duration = Duration::from_secs(60);
+/// The time limit of a login or of one statement. PostgreSQL itself cancels a statement after 60 s.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(75);
+/// The time limit of a survey, which has many statements.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(300);
 /// The status warns after this many failed checks in a row.
 const TOLERATED_FAILURES: u32 = 3;
 const SUBJECT: &str = "catalog";
@@ -52,6 +56,7 @@ struct Poller {
     fingerprint: Option<i64>,
     next_survey: Instant,
     pause: Duration,
+    watchdog: Watchdog,
 }
 
 impl Watch {
@@ -63,8 +68,15 @@ impl Watch {
         let watch = Arc::new(Watch::default());
         let results = watch.clone();
         let next_survey = Instant::now();
-        let poller =
-            Poller { client, config, tables: Vec::new(), fingerprint: None, next_survey, pause: INTERVAL };
+        let poller = Poller {
+            client,
+            config,
+            tables: Vec::new(),
+            fingerprint: None,
+            next_survey,
+            pause: INTERVAL,
+            watchdog: Watchdog::start(),
+        };
         std::thread::spawn(move || {
             let Err(failure) = poller.run(&results);
             let _ = results.problem.set(failure);
@@ -108,7 +120,10 @@ impl Poller {
                 }
                 // A lock timeout or a terminated session does not concern the replication connection.
                 Err(failure) => {
-                    (self.client, self.fingerprint) = (session::ordinary(&self.config)?, None);
+                    self.watchdog.within(ANSWER_TIMEOUT, || {
+                        session::ordinary(&self.config).map(|client| self.client = client)
+                    })?;
+                    self.fingerprint = None;
                     failures += 1;
                     if failures == TOLERATED_FAILURES {
                         output::warn(
@@ -124,14 +139,15 @@ impl Poller {
     fn poll(&mut self) -> Result<Option<Result<Survey>>> {
         let began = Instant::now();
         let pause = |least: Duration| (began.elapsed() * IDLE_FACTOR).clamp(least, LONGEST_INTERVAL);
-        let row = self.client.query_one(FINGERPRINT, &[&self.tables]);
+        let row =
+            self.watchdog.within(ANSWER_TIMEOUT, || self.client.query_one(FINGERPRINT, &[&self.tables]));
         let fingerprint = row.and_then(|row| row.try_get(0)).reason("check the catalog for changes")?;
         // One slow answer does not mean that the catalog is large.
         self.pause = pause(INTERVAL).min(self.pause * 2);
         if self.fingerprint.replace(fingerprint) == Some(fingerprint) && began < self.next_survey {
             return Ok(None);
         }
-        let survey = Survey::take(&mut self.client, &self.config)?;
+        let survey = self.watchdog.within(SURVEY_TIMEOUT, || Survey::take(&mut self.client, &self.config))?;
         self.next_survey = Instant::now() + pause(SURVEY_INTERVAL);
         self.pause = self.pause.max(began.elapsed().min(LONGEST_INTERVAL));
         Ok(Some(survey))

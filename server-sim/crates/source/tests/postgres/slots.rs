@@ -123,3 +123,47 @@ mod since_18 {
         });
     }
 }
+
+mod extended {
+    use super::*;
+    use std::process::Command;
+
+    /// Processes that are stopped until this is dropped.
+    struct Frozen(Vec<String>);
+
+    impl Frozen {
+        fn new(processes: Vec<String>) -> Frozen {
+            Command::new("kill").arg("-STOP").args(&processes).status().unwrap();
+            Frozen(processes)
+        }
+    }
+
+    impl Drop for Frozen {
+        fn drop(&mut self) {
+            let _ = Command::new("kill").arg("-CONT").args(&self.0).status();
+        }
+    }
+
+    /// The time limits of the replication connection and of a survey are longer than the hang timeout.
+    #[test]
+    #[ignore = "waits for a timer of 75 s; make test-all runs it"]
+    fn a_database_that_stops_answering_fails_the_run() {
+        let server = server(&[]);
+        let database = Database::on(&server, ITEMS);
+        let mut connector = database.connector("items");
+        let mut run = connector.start();
+        database.await_equal(&mut run, "items");
+        let pausing = "SELECT 1 FROM pg_stat_activity
+                       WHERE state = 'idle' AND query LIKE '%hashtext%' AND state_change < now() - interval '0.1 s'";
+        eventually_blocking("a pause between two surveys", HANG_TIMEOUT, || {
+            !database.run(pausing).is_empty()
+        });
+        let sessions = database.run(
+            "SELECT pid FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()",
+        );
+        let _frozen = Frozen::new(sessions);
+        let failure = run.end().unwrap_err();
+        assert_eq!(failure.kind, "transient_error");
+        assert_mentions(&failure.message, &["has not answered"]);
+    }
+}
