@@ -4,7 +4,7 @@
 -include_lib("kernel/include/logger.hrl").
 -include("hstreamdb.hrl").
 
--export([single/1, bulk/1, direct/1, check/3, deadline/1, annotations/2, time_left/2]).
+-export([single/1, bulk/1, direct/1, check/3, deadline/1, annotations/2, time_left/2, looks_like_options/1]).
 -export_type([t/0, annotations/0]).
 
 %% The empty map stands for no options. The deadline is in monotonic milliseconds.
@@ -30,6 +30,14 @@ check(Form, Target, Rest) ->
             {error, Error} = hstreamdb_reply:invalid("append has no option ~ts", [describe(Name, Form, Target)]),
             {error, Error#{resource => hstreamdb_term:reason(Name)}}
     end.
+
+%% @doc Whether a term is a map whose keys are all options of a single append.
+-spec looks_like_options(term()) -> boolean().
+looks_like_options(Term) when is_map(Term), map_size(Term) > 0 ->
+    Names = [key, sequence | names(single)],
+    map_size(maps:with(Names, Term)) =:= map_size(Term);
+looks_like_options(_Term) ->
+    false.
 
 unknown(producer, Rest) ->
     maps:keys(Rest);

@@ -64,11 +64,12 @@ append(Target, StreamOrKey, Payload, Options) ->
     end.
 
 %% `append(Producer, Payload, #{key => Key})' has the types of `append(Producer, Key, Payload)'.
-warn_of_options_as_payload(#{key := _} = Payload) when map_size(Payload) =:= 1 ->
-    Text = "append(Producer, Key, Payload) stores its third argument, which looks like options; give the key as the second argument",
-    hstreamdb_once:warn(options_as_payload, Text, []);
-warn_of_options_as_payload(_Payload) ->
-    ok.
+warn_of_options_as_payload(Payload) ->
+    Text = "append(Producer, Key, Payload) stores its third argument, which looks like options; the key comes second, and options fourth",
+    case hstreamdb_append_options:looks_like_options(Payload) of
+        true -> hstreamdb_once:warn(options_as_payload, Text, []);
+        false -> ok
+    end.
 
 record(Key, Payload, undefined) -> {Key, Payload};
 record(Key, Payload, Attributes) -> {Key, Payload, Attributes}.

@@ -99,11 +99,15 @@ times_may_be_text_test() ->
      || Time <- ["1970-01-01T01:00:02.001+01:00", ["1970-01-01T00:00:02.001Z"], <<"1970-01-01T00:00:02.0001Z">>]
     ].
 
+a_payload_with_a_further_field_is_not_taken_for_options_test() ->
+    ?assertNot(hstreamdb_append_options:looks_like_options(#{key => 1, value => 2})),
+    ?assertNot(hstreamdb_append_options:looks_like_options(#{})).
+
 swapped(Url) ->
     #{client := Client, name := Name} = Queue = new(Url, #{}),
     {ok, Producer} = hstreamdb:producer(Client, Name),
     ok = logger:add_handler(swapped, hstreamdb_test_log, #{config => self()}),
-    {ok, _} = hstreamdb:append(Producer, <<"hello">>, #{key => <<"a">>}),
+    {ok, _} = hstreamdb:append(Producer, <<"hello">>, #{key => <<"a">>, delay_ms => 1}),
     % The caller's own process logs, so the event has arrived.
     receive
         #{level := warning, msg := {"append(Producer, Key, Payload) stores its third argument" ++ _, []}} -> ok
