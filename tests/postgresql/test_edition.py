@@ -86,3 +86,27 @@ class Edition(unittest.TestCase):
             self.run_sql(create.format(index, value))
         self.run_sql("SET hstream.utc_dates = on")
         self.run_sql(create.format("accepted", "at::date"))
+
+    def test_a_view_that_a_migration_moves_to_utc_is_refused_until_it_is_replaced(self) -> None:
+        daily = "CREATE OR REPLACE VIEW landed_daily AS SELECT at::date::text AS day, count(*) FROM landed GROUP BY 1"
+        self.run_sql(f"""
+            SET TIME ZONE 'America/New_York';
+            CREATE TABLE landed (k INT PRIMARY KEY, at TIMESTAMP);
+            INSERT INTO landed VALUES (1, '2013-01-01 22:00');
+            {daily};
+            CREATE VIEW landed_days AS SELECT count(*) FROM landed_daily;
+            CREATE VIEW landed_hours AS SELECT k, extract(hour FROM at) FROM landed;
+            CREATE VIEW landed_last AS SELECT count(*) AS n, max(at) FROM landed;
+            ALTER TABLE landed ALTER at TYPE TIMESTAMPTZ WITH (CASCADE = TRUE)
+        """)
+        for statement in ["SELECT 1", "REFRESH VIEW landed_daily"]:
+            self.run_sql(statement)
+            for view in ["landed_daily", "landed_days", "landed_hours"]:
+                with self.assertRaisesRegex(psycopg.errors.ObjectNotInPrerequisiteState, "takes dates .* in UTC"):
+                    self.run_sql(f"SELECT * FROM {view}")
+        self.assertEqual([(1,)], self.run_sql("SELECT n FROM landed_last"))
+        self.assertEqual([("2013-01-01", 1)], ours().execute("SELECT * FROM landed_daily"))
+
+        self.run_sql(f"SET hstream.utc_dates = on; {daily}; RESET hstream.utc_dates")
+        self.assertEqual([("2013-01-01", 1)], self.run_sql("SELECT * FROM landed_daily"))
+        self.assertEqual([(1,)], self.run_sql("SELECT * FROM landed_days"))

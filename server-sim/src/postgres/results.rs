@@ -7,7 +7,7 @@ use super::errors::pg_error;
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{Budget, MAX_UNCHARGED_RESPONSE_BYTES};
 use crate::query::ResultPage;
-use crate::query::warnings::{check_complete, check_unbroken};
+use crate::query::warnings::{check_complete, check_local_dates, check_unbroken};
 use crate::statement::{Changes, MAX_STALL, Opened, Pages, failure_to_error, stalled_client};
 use crate::store::background;
 use bytes::Bytes;
@@ -37,6 +37,8 @@ pub(super) struct Read {
     pub is_strict: bool,
     /// For how long a strict read accepts a captured table whose source retries.
     pub max_outage: Duration,
+    /// Whether the session is outside UTC, and does not accept dates in UTC.
+    pub needs_local_dates: bool,
     pub budget: Arc<Budget>,
     /// Ends the session.
     pub stalled: CancellationToken,
@@ -74,6 +76,9 @@ impl Read {
     }
 
     fn check(&self, warnings: &[Warning]) -> Result<()> {
+        if self.needs_local_dates {
+            check_local_dates(warnings)?;
+        }
         if self.is_strict { check_complete(warnings, self.max_outage) } else { Ok(()) }
     }
 

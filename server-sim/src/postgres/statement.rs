@@ -135,7 +135,17 @@ impl SessionStatement {
         let budget = node.responses.clone();
         let stalled = self.caller.stalled.clone();
         let max_outage = settings.max_source_outage();
-        let read = Read { sql: self.sql.clone(), session, is_strict, max_outage, budget, stalled, _permit };
+        let needs_local_dates = !settings.allows_utc_dates() && !settings.style().zone.is_utc();
+        let read = Read {
+            sql: self.sql.clone(),
+            session,
+            is_strict,
+            max_outage,
+            needs_local_dates,
+            budget,
+            stalled,
+            _permit,
+        };
         match outcome.map_err(|error| pg_error(&error, &self.sql))? {
             // Previous rows have the described types. For `*`, they can lack a column, which is then NULL.
             statement::Outcome::Rows(rows)

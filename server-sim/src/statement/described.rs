@@ -117,8 +117,7 @@ impl Described {
         };
         let sql = parsed.text.clone();
         let uses_zone = !zone_uses.is_empty() && !settings.session.zone.is_utc();
-        let takes_dates =
-            uses_zone && (zone_uses.has(ZoneUse::Calendar) || zone_uses.has(ZoneUse::LocalTime));
+        let takes_dates = uses_zone && zone_uses.takes_dates();
         let basis = Mutex::new(Arc::new(Basis { settings, parsed, views, has_plan, uses_zone, takes_dates }));
         let parameters = types.iter().map(|known| known.unwrap_or(PgType::TEXT)).collect();
         Ok(Described {

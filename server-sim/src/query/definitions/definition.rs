@@ -62,6 +62,9 @@ pub struct Definition {
     /// has changed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) zone_rules: Option<String>,
+    /// Whether a column's new type has made the statement take dates in UTC. The next `CREATE OR REPLACE` resets it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_moved_to_utc: bool,
     /// An effect of the last `CREATE` that its user may not expect, as a sentence.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notice: Option<String>,
@@ -214,6 +217,7 @@ impl Definition {
             view_features: Vec::new(),
             view_logs: Vec::new(),
             zone_rules: None,
+            has_moved_to_utc: false,
             notice: None,
             state_loss: None,
             sources: Vec::new(),

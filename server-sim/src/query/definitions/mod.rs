@@ -19,5 +19,6 @@ pub(super) mod shortage;
 pub(super) mod statement;
 pub(super) mod strict;
 pub(super) mod table_statement;
+mod utc_dates;
 pub(super) mod versions;
 mod zone_rules;

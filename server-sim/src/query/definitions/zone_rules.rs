@@ -43,8 +43,13 @@ impl Definition {
             || self.plan_context(engine).is_ok_and(|context| engine.is_pipeline(&query, &context))
     }
 
+    /// Returns the warnings about the time zone in which the query computes.
+    pub(in crate::query) fn zone_warnings(&self, engine: Option<&dyn Engine>) -> Vec<Warning> {
+        self.outdated_zone_warning(engine).into_iter().chain(self.utc_warning()).collect()
+    }
+
     /// Returns the warning for an [outdated zone](Definition::outdated_zone).
-    pub(in crate::query) fn zone_warning(&self, engine: Option<&dyn Engine>) -> Option<Warning> {
+    fn outdated_zone_warning(&self, engine: Option<&dyn Engine>) -> Option<Warning> {
         let zone = self.outdated_zone(engine)?;
         let remedy = if self.is_view {
             format!("REFRESH VIEW {} WITH (STATE = REBUILD, CASCADE = TRUE)", quoted_name(&self.result.name))

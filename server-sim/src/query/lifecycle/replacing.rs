@@ -147,6 +147,7 @@ impl Queries {
         if !matches!(continuation, Continuation::Resume { .. }) || !is_outdated {
             after.note_zone_rules(&self.context.ownership);
         }
+        after.note_move_to_utc(before, statement.is_refresh, &**self.context.engine()?);
         match continuation {
             Continuation::Resume { .. } => {}
             Continuation::Reset { .. } => after.generation = before.generation.wrapping_add(1),

@@ -62,6 +62,15 @@ pub(crate) fn check_complete(warnings: &[Warning], max_outage: Duration) -> Resu
     }
 }
 
+/// Fails if a view has begun to take its dates in UTC, for a session that refuses such views.
+pub(crate) fn check_local_dates(warnings: &[Warning]) -> Result<()> {
+    match warnings.iter().find(|warning| warning.effect() == Effect::UtcDates) {
+        Some(warning) => Err(ServerError::plain(Code::FailedPrecondition, warning.message.clone())
+            .with_hint("To accept UTC in this session, SET hstream.utc_dates = on.")),
+        None => Ok(()),
+    }
+}
+
 /// Like [`check_complete`] for `EMIT CHANGES`, which can wait for a source unless that is aborted or terminated.
 pub(crate) fn check_unbroken(warnings: &[Warning]) -> Result<()> {
     for warning in warnings {
@@ -204,7 +213,7 @@ impl Queries {
             .chain(read.stopped_tables.iter().cloned())
             .chain(tables)
             .chain(copies)
-            .chain(view.zone_warning(self.context.engine.as_deref()))
+            .chain(view.zone_warnings(self.context.engine.as_deref()))
             .chain(self.inherited_warnings(view, &read.dropped))
             .chain(own)
             .collect()

@@ -251,11 +251,11 @@ impl Queries {
         let mut report = self.report_with_losses(&definition);
         if definition.is_view {
             report.warnings.extend(self.context.about_copies(&definition));
-            report.warnings.extend(definition.zone_warning(self.context.engine.as_deref()));
+            report.warnings.extend(definition.zone_warnings(self.context.engine.as_deref()));
         } else if !definition.is_feed() && !definition.is_push() && !definition.terminated {
             report.warnings.extend(self.context.outdated_copies(&definition));
             report.warnings.extend(self.failing_view(&definition));
-            report.warnings.extend(definition.zone_warning(self.context.engine.as_deref()));
+            report.warnings.extend(definition.zone_warnings(self.context.engine.as_deref()));
         }
         report
             .warnings

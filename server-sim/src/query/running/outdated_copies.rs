@@ -101,7 +101,7 @@ impl QueryContext {
         let remnants = self.tables_of(query).into_values().filter(|table| table.is_remnant());
         let views =
             Vec::from_iter(names.into_iter().filter_map(|name| self.catalog.read().view(name).cloned()));
-        let zones = Vec::from_iter(views.iter().filter_map(|view| view.zone_warning(self.engine.as_deref())));
+        let zones = Vec::from_iter(views.iter().flat_map(|view| view.zone_warnings(self.engine.as_deref())));
         let incomplete = views.into_iter().chain(remnants).filter_map(|view| {
             let source = view.reader_id();
             let removed = self.streams.known_removed_unread(&source);

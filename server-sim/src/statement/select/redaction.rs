@@ -65,7 +65,7 @@ impl Redaction {
     fn warning(&self, warning: &mut Warning) {
         let effect = match (warning.effect(), warning.rows) {
             (Effect::Stale | Effect::Stopped | Effect::Previous, _) => "may be out of date".to_owned(),
-            (Effect::Advice, 0) => "has a warning".to_owned(),
+            (Effect::Advice | Effect::UtcDates, 0) => "has a warning".to_owned(),
             (_, 0) => "may lack rows".to_owned(),
             (_, 1) => "lacks, or has NULL for, 1 row".to_owned(),
             (_, rows) => format!("lacks, or has NULL for, {rows} rows"),

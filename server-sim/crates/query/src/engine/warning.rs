@@ -21,6 +21,8 @@ pub enum Effect {
     Gap = 5,
     /// A view is being rebuilt, and these are its last complete rows.
     Previous = 6,
+    /// A view takes dates in UTC since a column has changed its type, which is wrong for a session in another zone.
+    UtcDates = 7,
 }
 
 /// A warning. On the wire it is a `QueryWarning` with further fields, and a status report stores it as JSON.

@@ -29,6 +29,11 @@ impl ZoneUses {
         self.0.load(Relaxed) & wanted as u8 != 0
     }
 
+    /// Whether the statement converts between instants and dates or times of day.
+    pub fn takes_dates(&self) -> bool {
+        self.has(ZoneUse::Calendar) || self.has(ZoneUse::LocalTime)
+    }
+
     /// Whether the statement has no use.
     pub fn is_empty(&self) -> bool {
         self.0.load(Relaxed) == 0
