@@ -14,6 +14,8 @@ Object = Dict[str, Any]
 EXTERNAL = {"store": {"type": "external", "external": {"url": "nats://nats.example.com"}}}
 VOLUME = {"replicaCount": 1, "store": {"type": "volume"}}
 TLS = {"internalTls": {"secret": "internal"}}
+PROJECTED_VOLUME = {"name": "internal-tls", "projected": {"sources": [{"secret": {"name": "internal"}}]}}
+PROJECTED_TLS_FILES = {"overlays": {"nodes": {"spec": {"volumes": [PROJECTED_VOLUME]}}}}
 BACKUP = {"backup": {"schedule": "15 2 * * *"}}
 
 
@@ -97,6 +99,7 @@ def size(of_peer: str) -> Object:
         ({}, {"nats": {"passwordKeys": ["second"]}}, "Upgrade step by step"),
         ({}, TLS, "a NATS peer with TLS cannot reach one without"),
         (TLS, {}, "a NATS peer with TLS cannot reach one without"),
+        ({**TLS, **PROJECTED_TLS_FILES}, {}, "a NATS peer with TLS cannot reach one without"),
         (EXTERNAL, {**EXTERNAL, **TLS}, "internalTls.mode: prefer in between"),
         ({**EXTERNAL, **TLS}, EXTERNAL, "internalTls.mode: prefer in between"),
     ],

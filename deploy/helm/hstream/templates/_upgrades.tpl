@@ -123,10 +123,7 @@ without an API server. */}}
 {{- /* Without their StatefulSet, the peers still run while their volumes are enlarged. */ -}}
 {{- $isRunning := or $nodes.spec.replicas (and $hasPeers (dig "spec" "replicas" 1 $nats)) -}}
 {{- $stop := "stop all pods first, as in \"Encrypt a running release\" in docs/guides/operations/kubernetes.md" -}}
-{{- $before := "" -}}
-{{- range $nodes.spec.template.spec.volumes -}}
-{{- if eq .name "internal-tls" }}{{ $before = dig "secret" "secretName" "" . }}{{ end -}}
-{{- end -}}
+{{- $before := dig "metadata" "annotations" "internal-tls-secret" "" $nodes -}}
 {{- $after := include "hstream.internal-tls" $ -}}
 {{- if and $isRunning (ne $before $after) -}}
 {{- if and $before $after -}}

@@ -4,6 +4,11 @@ kind: StatefulSet
 metadata:
   name: {{ include "hstream.name" . }}
   labels: {{- include "hstream.labels" (list . "node") | nindent 4 }}
+  {{- with include "hstream.internal-tls" . }}
+  # For the check of upgrades. The pod's volume does not show the Secret, because an overlay can replace its source.
+  annotations:
+    internal-tls-secret: {{ quote . }}
+  {{- end }}
 spec:
   serviceName: {{ include "hstream.nodes" . }}
   replicas: {{ int .Values.replicaCount }}
