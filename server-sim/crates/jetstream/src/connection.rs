@@ -1,7 +1,8 @@
 //! The store's connections to NATS, which reconnect automatically.
 //!
 //! Metadata and leases have their own connection. A late renewal loses the lease, so renewals must not queue behind
-//! records in either direction.
+//! records in either direction. But a node that cannot append or read must not keep its lease, so that connection
+//! carries no request while another one stays lost.
 
 use super::attempt::AttemptError;
 use super::consumers::Consumers;
@@ -9,6 +10,7 @@ use super::credentials::Credentials;
 use super::failure::{ApiError, ApiFailure, NoResponse};
 use super::log::LogConnections;
 use super::open_error::OpenError;
+use super::outage::Outage;
 use super::url::Login;
 use super::{JetStreamOptions, StoreUrl};
 use async_nats::connection::State;
@@ -48,6 +50,8 @@ pub(crate) struct Connection {
     pub(crate) consumers: Consumers,
     /// For records.
     log: LogConnections,
+    appends_outage: Arc<Outage>,
+    reads_outage: Arc<Outage>,
     url: StoreUrl,
     timeout: Duration,
     /// Times the connection for metadata was lost.
@@ -86,10 +90,12 @@ impl Connection {
         let url = &options.url;
         check_files(options)?;
         let (lost, losses) = watch::channel(0);
+        let appends_outage = Arc::<Outage>::default();
+        let reads_outage = Arc::<Outage>::default();
         let (client, appends, reads) = tokio::try_join!(
-            dial(options, ConnectionRole::Metadata, lost),
-            dial(options, ConnectionRole::Appends, watch::Sender::new(0)),
-            dial(options, ConnectionRole::Reads, watch::Sender::new(0)),
+            dial(options, ConnectionRole::Metadata, lost, Arc::default()),
+            dial(options, ConnectionRole::Appends, watch::Sender::new(0), appends_outage.clone()),
+            dial(options, ConnectionRole::Reads, watch::Sender::new(0), reads_outage.clone()),
         )?;
         let log = LogConnections { writes: jetstream::new(appends), reads };
         let context = jetstream::new(client.clone());
@@ -98,6 +104,8 @@ impl Connection {
             client,
             context,
             log,
+            appends_outage,
+            reads_outage,
             url: url.clone(),
             timeout: options.timeout,
             losses,
@@ -151,9 +159,17 @@ impl Connection {
         self.losses.clone()
     }
 
+    /// Whether the connection for metadata is open, and none for records has a lasting outage.
+    fn is_usable(&self) -> bool {
+        let is_open = |client: &Client| client.connection_state() == State::Connected;
+        let lacks_appends = self.appends_outage.is_lasting() && !is_open(&self.log.writes.client());
+        let lacks_reads = self.reads_outage.is_lasting() && !is_open(&self.log.reads);
+        is_open(&self.client) && !lacks_appends && !lacks_reads
+    }
+
     /// Waits until there is a connection.
     pub(crate) async fn connected(&self, deadline: Instant) -> Result<(), NoResponse> {
-        while self.client.connection_state() != State::Connected {
+        while !self.is_usable() {
             if Instant::now() >= deadline {
                 return Err(NoResponse {
                     sent: false,
@@ -238,11 +254,12 @@ impl Connection {
     }
 }
 
-/// Opens a connection. `lost` counts how often it is lost.
+/// Opens a connection. `lost` counts how often it is lost, and `outage` tracks for how long.
 async fn dial(
     options: &JetStreamOptions,
     what_for: ConnectionRole,
     lost: watch::Sender<u64>,
+    outage: Arc<Outage>,
 ) -> Result<Client, AttemptError> {
     let url = &options.url;
     let login = match options.credentials.clone() {
@@ -251,6 +268,7 @@ async fn dial(
         }),
         None => ConnectOptions::new(),
     };
+    let outage_to_log = outage.clone();
     let mut connect = login
         .name(format!("hstream-server {}", what_for.name()))
         .require_tls(url.tls())
@@ -258,12 +276,18 @@ async fn dial(
         .connection_timeout(SERVER_CONNECT_TIMEOUT)
         .max_reconnects(None)
         .reconnect_delay_callback(reconnect_delay)
+        .reconnect_to_server_callback(move |servers, _| {
+            outage_to_log.log_causes(what_for.name(), &servers);
+            // The client chooses the server.
+            std::future::ready(None)
+        })
         // Each call sets its own timeout.
         .request_timeout(None)
         .event_callback(move |event| {
             if matches!(event, Event::Disconnected) {
                 lost.send_modify(|times| *times += 1);
             }
+            outage.note(&event);
             log_event(what_for, &event);
             std::future::ready(())
         });

@@ -4,7 +4,7 @@
 //! | --- | --- |
 //! | `url`, `options` | the store's address and connection options |
 //! | `opening` | opens and closes the store |
-//! | `connection`, `credentials` | the connections to the servers; login with a credentials file |
+//! | `connection`, `outage`, `credentials` | the connections to the servers; their loss; login with a credentials file |
 //! | `checks`, `metadata_check`, `attempt`, `open_error` | start-up checks and their errors |
 //! | `backoff`, `failure` | retry delays and request failures |
 //! | `consumers` | creates consumers at a pace that the servers can follow |
@@ -36,6 +36,7 @@ mod metadata_check;
 mod open_error;
 mod opening;
 mod options;
+mod outage;
 mod payload_limit;
 mod space;
 #[cfg(test)]

@@ -3,6 +3,7 @@
 mod accounts;
 mod damage;
 mod founding;
+mod outages;
 mod space;
 
 use crate::JetStreamOptions;
