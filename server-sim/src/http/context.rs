@@ -8,7 +8,7 @@ use crate::auth::Tokens;
 use crate::cluster::Phase;
 use crate::node_state::call_counts::CallCounts;
 use crate::node_state::context::NodeContext;
-use crate::tls::{CertificateExpiry, InternalTransport};
+use crate::tls::InternalTransport;
 use std::borrow::Cow;
 use std::sync::Arc;
 use tokio::sync::{SetOnce, watch};
@@ -30,7 +30,6 @@ pub(crate) struct HttpContext {
     /// Maximum request body size in bytes.
     pub(crate) max_body: usize,
     pub(crate) call_counts: Arc<CallCounts>,
-    pub(crate) expiry: CertificateExpiry,
     /// Counts the connections between this node and the others.
     pub(crate) node_transport: Arc<InternalTransport>,
 }

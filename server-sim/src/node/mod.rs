@@ -262,6 +262,7 @@ impl Node {
             started: tokio::time::Instant::now(),
             identity,
             advertised,
+            expiry: client_server.expiry.clone(),
             peers: Peers::new(net),
             bootstrap,
             members: membership.members.clone(),

@@ -20,7 +20,7 @@ use crate::node_state::config::NodeConfig;
 use crate::node_state::context::NodeContext;
 use crate::postgres::{PostgresContext, PostgresPort};
 use crate::store::background;
-use crate::tls::InternalTransport;
+use crate::tls::{CertificateExpiry, InternalTransport};
 use futures::future::{BoxFuture, Either};
 use hstream_streams::status::status;
 use hstream_streams::transport::{self, Keepalive, Services, Serving};
@@ -63,6 +63,7 @@ pub(super) struct ClientServer {
     pub(super) postgres: Option<PostgresPort>,
     /// Opens the connections to and from other nodes. The HTTP port reports their numbers.
     pub(super) node_transport: Arc<InternalTransport>,
+    pub(super) expiry: CertificateExpiry,
     /// Limits on client calls.
     pub(super) calls: CallLimits,
     pub(super) connections: Arc<PermitPool>,
@@ -106,7 +107,6 @@ impl ClientServer {
                 memory: ResponseMemory::new(&config.limits),
                 max_body: max_request_bytes,
                 call_counts: call_counts.clone(),
-                expiry,
                 node_transport: sockets.transport.clone(),
             };
             HttpPort::open(socket, context, stop.clone())
@@ -133,6 +133,7 @@ impl ClientServer {
         let server = transport::serve(Services::new(services), connections, KEEPALIVE, stop.clone());
         let connections = permits;
         ClientServer {
+            expiry,
             progress,
             health,
             identity,

@@ -15,6 +15,7 @@ use crate::listener::Advertised;
 use crate::query::Scans;
 use crate::stats::Stats;
 use crate::store::StoreId;
+use crate::tls::CertificateExpiry;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, watch};
@@ -39,6 +40,7 @@ pub struct NodeContext {
     /// The cluster id that clients see.
     pub(crate) identity: StoreId,
     pub(crate) advertised: Advertised,
+    pub(crate) expiry: CertificateExpiry,
     /// Connections to other nodes.
     pub(crate) peers: Peers,
     /// This node's progress in joining the cluster.

@@ -40,6 +40,20 @@ const INTERNAL: Role = Role {
     consequence: "the node cannot reconnect to other nodes",
 };
 
+impl Role {
+    /// Says when this certificate ends, and what follows from that.
+    pub(crate) fn describe(self, validity: Validity, now_secs: i64) -> String {
+        let Role { flag, consequence, .. } = self;
+        let end = DateTime::from_timestamp(validity.end_secs, 0).unwrap_or_default();
+        let end = end.to_rfc3339_opts(SecondsFormat::Secs, true);
+        if validity.has_ended(now_secs) {
+            format!("the certificate in {flag} expired at {end}, so {consequence}")
+        } else {
+            format!("the certificate in {flag} expires at {end}, and {consequence} after that")
+        }
+    }
+}
+
 /// The validity period of a certificate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Validity {
@@ -60,12 +74,20 @@ impl Validity {
         periods.min_by_key(|period| period.end_secs)
     }
 
+    pub(crate) fn has_ended(self, now_secs: i64) -> bool {
+        self.end_secs < now_secs
+    }
+
+    /// Whether the period has ended, or its renewal is overdue.
+    pub(crate) fn ends_soon(self, now_secs: i64) -> bool {
+        self.end_secs - now_secs < WARNING_SECS.min(self.lifetime_secs / WARNING_DIVISOR)
+    }
+
     /// Whether to warn now: once a day, and once an hour from the last day on.
     fn is_warning_due(self, now_secs: i64, warned_secs: Option<i64>) -> bool {
         let left = self.end_secs - now_secs;
         let interval = if left < DAY_SECS { HOUR_SECS } else { DAY_SECS };
-        left < WARNING_SECS.min(self.lifetime_secs / WARNING_DIVISOR)
-            && warned_secs.is_none_or(|warned_secs| now_secs - warned_secs >= interval)
+        self.ends_soon(now_secs) && warned_secs.is_none_or(|warned_secs| now_secs - warned_secs >= interval)
     }
 }
 
@@ -93,6 +115,15 @@ impl CertificateExpiry {
         found.into_iter().filter_map(|(role, validity)| Some((role, validity?))).collect()
     }
 
+    /// As [`CertificateExpiry::read`], on another thread if there is a file. Returns `None` when the runtime ends.
+    pub(crate) async fn read_without_blocking(&self) -> Option<Vec<(Role, Validity)>> {
+        if self.store.is_none() {
+            return Some(self.read());
+        }
+        let expiry = self.clone();
+        tokio::task::spawn_blocking(move || expiry.read()).await.ok()
+    }
+
     /// Logs warnings about certificates that expire soon, until the node stops.
     pub(crate) async fn warn(self, stop: CancellationToken) {
         if self.server.is_none() && self.store.is_none() && self.internal.is_none() {
@@ -100,14 +131,12 @@ impl CertificateExpiry {
         }
         let mut warned = HashMap::new();
         loop {
-            let expiry = self.clone();
-            // Fails only when the runtime ends.
-            let Ok(certificates) = tokio::task::spawn_blocking(move || expiry.read()).await else { return };
+            let Some(certificates) = self.read_without_blocking().await else { return };
             let now_secs = Utc::now().timestamp();
             for (role, validity) in certificates {
                 if validity.is_warning_due(now_secs, warned.get(role.label).copied()) {
                     warned.insert(role.label, now_secs);
-                    log(role, validity.end_secs, now_secs);
+                    log(role, validity, now_secs);
                 }
             }
             if tokio::time::timeout(CHECK_INTERVAL, stop.cancelled()).await.is_ok() {
@@ -117,13 +146,12 @@ impl CertificateExpiry {
     }
 }
 
-fn log(Role { flag, consequence, .. }: Role, end_secs: i64, now_secs: i64) {
-    let end = DateTime::from_timestamp(end_secs, 0).unwrap_or_default();
-    let end = end.to_rfc3339_opts(SecondsFormat::Secs, true);
-    if end_secs < now_secs {
-        tracing::error!("the certificate in {flag} expired at {end}, so {consequence}; renew it");
+fn log(role: Role, validity: Validity, now_secs: i64) {
+    let text = role.describe(validity, now_secs);
+    if validity.has_ended(now_secs) {
+        tracing::error!("{text}; renew it");
     } else {
-        tracing::warn!("the certificate in {flag} expires at {end}; renew it, or {consequence} after that");
+        tracing::warn!("{text}; renew it");
     }
 }
 

@@ -10,7 +10,7 @@ mod pem;
 
 pub(crate) use certificates::Certificates;
 pub use error::TlsError;
-pub(crate) use expiry::CertificateExpiry;
+pub(crate) use expiry::{CertificateExpiry, Role, Validity};
 pub use files::TlsFiles;
 pub(crate) use http_acceptor::{HttpAcceptor, admit_webhook_senders};
 pub(crate) use internal::{InternalTls, InternalTlsMode, InternalTransport, NodeCertificates};

@@ -119,7 +119,7 @@ async fn full_disk_logs_once_that_appends_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_that_expires_soon_is_in_the_json_log_and_in_the_metrics() {
+async fn a_certificate_that_expires_soon_is_in_the_json_log_the_metrics_and_the_findings() {
     let dir = tempfile::tempdir().unwrap();
     let (key, mut params) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
     let end = Duration::from_secs(hstream_server::store::now_ms() / 1000 + 3 * 86_400);
@@ -141,12 +141,13 @@ async fn a_certificate_that_expires_soon_is_in_the_json_log_and_in_the_metrics()
     let address = log.split_once("REST calls are at ").unwrap().1.split('"').next().unwrap();
     let sample =
         format!(r#"hstream_certificate_expiry_timestamp_seconds{{certificate="server"}} {}"#, end.as_secs());
-    poll("the metric", async || {
+    let get = |path: &str| {
         let mut socket =
             std::net::TcpStream::connect(address.trim_start_matches("http://").trim_end_matches('/'))
                 .unwrap();
-        socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
-        std::io::read_to_string(socket).unwrap().lines().any(|line| line == sample)
-    })
-    .await;
+        write!(socket, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
+        std::io::read_to_string(socket).unwrap()
+    };
+    poll("the metric", async || get("/metrics").lines().any(|line| line == sample)).await;
+    poll("the finding", async || get("/v1/findings").contains("certificate_expires")).await;
 }

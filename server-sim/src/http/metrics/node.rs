@@ -59,7 +59,7 @@ fn memory(page: &mut Page<'_>) -> fmt::Result {
 }
 
 fn certificates(snapshot: &Snapshot, page: &mut Page<'_>) -> fmt::Result {
-    let certificates = snapshot.expiry.read();
+    let certificates = snapshot.node.expiry.read();
     page.gauges(
         "hstream_certificate_expiry_timestamp_seconds",
         "Time at which a certificate of the node expires, in seconds since the Unix epoch.",

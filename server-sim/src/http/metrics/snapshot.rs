@@ -12,7 +12,7 @@ use crate::store::now_ms;
 use crate::stream::Stream;
 use crate::stream::holds::ReaderId;
 use crate::subscription::{MeasuredLag, SubscriptionLag};
-use crate::tls::{CertificateExpiry, InternalTransport};
+use crate::tls::InternalTransport;
 use futures::future::join_all;
 use hstream_task::Health;
 use std::sync::Arc;
@@ -29,7 +29,6 @@ pub(super) struct Snapshot {
     pub(super) memory: ResponseMemory,
     pub(super) scrapes: Arc<Scrapes>,
     pub(super) calls: Arc<CallCounts>,
-    pub(super) expiry: CertificateExpiry,
     pub(super) node_transport: Arc<InternalTransport>,
     pub(super) lags: Vec<MeasuredLag<SubscriptionLag>>,
     pub(super) sink_lags: Vec<SinkLag>,
@@ -50,7 +49,7 @@ impl Snapshot {
         context: HttpContext,
         scrapes: Arc<Scrapes>,
     ) -> Snapshot {
-        let HttpContext { memory, call_counts: calls, expiry, node_transport, .. } = context;
+        let HttpContext { memory, call_counts: calls, node_transport, .. } = context;
         let connectors = connectors(&node);
         let queries = timeout(STORE_TIMEOUT, node.as_server().queries.list());
         let lags = node.as_server().subscriptions.measured_lags();
@@ -69,7 +68,6 @@ impl Snapshot {
             memory,
             scrapes,
             calls,
-            expiry,
             node_transport,
             lags,
             sink_lags,

@@ -6,12 +6,13 @@
 //! | Module | Purpose |
 //! | --- | --- |
 //! | `code`, `finding`, `amounts` | The parts of a finding. |
-//! | `nodes`, `store`, `scrub`, `queries`, `connectors`, `subscriptions`, `retention`, `time_zones` | The checks. |
+//! | `nodes`, `certificates`, `store`, `scrub`, `queries`, `connectors`, `subscriptions`, `retention`, `time_zones` | The checks. |
 //! | `other_nodes` | Asks the other nodes. |
 //! | `holders` | The remedy for a reader that holds records. |
 //! | `space`, `trims` | The remedies for a store that is short of space. |
 
 mod amounts;
+mod certificates;
 mod code;
 mod connectors;
 mod finding;
@@ -80,6 +81,7 @@ pub(crate) async fn of_cluster(node: &Access) -> Vec<Finding> {
 
 async fn of_this_node(node: &Access) -> Vec<Finding> {
     let mut found = Vec::from_iter(node_problems(node).into_iter().map(|problem| problem.on(node.me())));
+    found.extend(certificates::check(node).await);
     found.extend(postgres_clients::check(node));
     found.extend(retention::expiries(node).await);
     found.extend(subscriptions::check(node).boxed().await);
