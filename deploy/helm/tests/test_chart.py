@@ -175,7 +175,7 @@ def test_a_service_mesh_can_skip_every_pod_and_knows_the_internal_ports() -> Non
 def test_the_chart_is_a_dependency_with_a_condition(enabled: bool, tmp_path: Path) -> None:
     shutil.copytree(CHART, tmp_path / "charts" / "hstream")
     dependency = {"name": "hstream", "version": "*", "condition": "hstream.enabled"}
-    parent = {"apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [dependency]}
+    parent = {"apiVersion": "v2", "name": "parent", "version": "0.1.0", "dependencies": [dependency]}
     (tmp_path / "Chart.yaml").write_text(json.dumps(parent), encoding="utf-8")
     release = Release({"hstream": {"enabled": enabled}}, chart=tmp_path)
     assert bool(release.names("StatefulSet")) == enabled
