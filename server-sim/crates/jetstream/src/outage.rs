@@ -52,8 +52,7 @@ impl Outage {
         loss.logged = Some(Instant::now());
         let causes: Vec<String> = servers.iter().filter_map(cause).collect();
         tracing::warn!(
-            "there has been no connection to a NATS server for {role} for {} s, and the node cannot renew its lease \
-             without it: {}",
+            "there has been no connection to a NATS server for {role} for {} s, so the store counts as unreachable: {}",
             loss.since.elapsed().as_secs(),
             causes.join("; ")
         );
