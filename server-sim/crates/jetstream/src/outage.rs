@@ -50,11 +50,12 @@ impl Outage {
             return;
         }
         loss.logged = Some(Instant::now());
+        let secs = loss.since.elapsed().as_secs();
         let causes: Vec<String> = servers.iter().filter_map(cause).collect();
+        let causes = causes.join("; ");
         tracing::warn!(
-            "there has been no connection to a NATS server for {role} for {} s, so the store counts as unreachable: {}",
-            loss.since.elapsed().as_secs(),
-            causes.join("; ")
+            "there has been no connection to a NATS server for {role} for {secs} s, so the store counts as \
+             unreachable: {causes}"
         );
     }
 }
