@@ -38,8 +38,11 @@ before(async () => {
   const due = Array.from({ length: 30 }, (_, number) => ({ data: `job ${number}.` }))
   await call('POST', 'streams/mail/records', [...due, { data: 'reminder', delay_ms: 86_400_000 }])
   const { jobs } = await call('GET', 'queues/mail/jobs')
-  const origin = { 'dead-letter-subscription': 'mail', 'dead-letter-record-id': jobs[0].id }
-  const dead = (reason) => ({ key: reason, data: reason, attributes: { ...origin, 'dead-letter-reason': reason } })
+  // Each dead letter needs a job of its own, because a cancellation ends all letters of a job.
+  const dead = (reason, index) => {
+    const origin = { 'dead-letter-subscription': 'mail', 'dead-letter-record-id': jobs[index].id }
+    return { key: reason, data: reason, attributes: { ...origin, 'dead-letter-reason': reason } }
+  }
   await call('POST', 'streams/mail-dead-letters/records', ['timeout', MARKUP, 'timeout'].map(dead))
 })
 
