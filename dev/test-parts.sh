@@ -198,7 +198,7 @@ part_released_tests() {
     suite released-tests python3 -B dev/released-tests ${RELEASE:-} ${SUITES:+--suites $SUITES}
 }
 
-# These four follow the manual in a new clone, which writes to this target directory.
+# These four follow the manual in a new clone, which builds in target/manual.
 manual() {
     suite "$1" python3 dev/manual "$1"
 }

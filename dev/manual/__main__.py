@@ -10,7 +10,7 @@ Commands and programs are taken from the pages, which follow these conventions:
 
 The clone contains only committed files. Commands get a minimal `PATH` and a home folder with only the pip and npm
 settings. Servers use free ports, which replace 6570 in programs. Builds are unoptimised and go to this repository's
-`target`.
+`target/manual`.
 
 If pages are named, the clone from the last run is updated and reused.
 """

@@ -14,7 +14,8 @@ ROOT = Path(__file__).resolve().parents[2]
 SCRATCH = Path(tempfile.gettempdir()) / f"hstream-manual-{os.getuid()}"
 CLONE = SCRATCH / "hstreamdb"
 HOME = SCRATCH / "home"
-TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).absolute()
+#: In a shared folder, cargo would reuse the clone's crates for this tree, although they contain the clone's paths.
+TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).absolute() / "manual"
 
 #: What `make setup`, `make dist` and cargo leave in the clone. It stays for the next page.
 _BUILT = ["/.setup", "/dist", "/target", "/bindings-node/node_modules", "/bindings-erlang/_build"]
@@ -33,7 +34,7 @@ def prepare(*, anew: bool) -> None:
     if anew or not CLONE.exists():
         shutil.rmtree(SCRATCH, ignore_errors=True)
         _git("clone", "--quiet", "--no-local", ROOT, CLONE)
-        TARGET.mkdir(exist_ok=True)
+        TARGET.mkdir(parents=True, exist_ok=True)
         (CLONE / "target").symlink_to(TARGET)
     _git("-C", CLONE, "fetch", "--quiet", "origin", "HEAD")
     _git("-C", CLONE, "checkout", "--quiet", "--force", "-B", "main", "FETCH_HEAD")
