@@ -3,8 +3,8 @@
 use crate::meta_store::engines::{DEADLINE, namespace, nats, options, value};
 use hstream_server::store::Expect;
 use hstream_server::store::jetstream::{JetStreamOptions, JetStreamStore, OpenError};
-use hstream_testkit::free_port;
 use hstream_testkit::nats::{Nats, NatsOptions, NatsTls};
+use hstream_testkit::{ServerOptions, ServerProcess, Store, free_port};
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -181,6 +181,28 @@ async fn tls_url_for_a_plain_text_server_is_refused() {
     options.open_within = Duration::from_secs(2);
     let (_, text) = refusal(options).await;
     assert!(text.contains("TLS") || text.contains("tls"), "{text}");
+}
+
+#[test]
+fn tls_files_with_a_plain_text_connection_cause_a_warning() {
+    let authority = Authority::new();
+    let encrypting = authority.servers("127.0.0.1", false);
+    for (name, nats, is_plain) in [("plain", nats(), true), ("encrypted", &encrypting, false)] {
+        let log = authority.path(&format!("{name}.log"));
+        let options = ServerOptions {
+            binary: env!("CARGO_BIN_EXE_hstream-server").into(),
+            store: Store::At(format!("nats://127.0.0.1:{}/{}", nats.port(0), namespace())),
+            flags: vec![
+                format!("--store-tls-ca-path={}", authority.path("ca.pem").display()),
+                "--max-record-size=65536".to_owned(),
+            ],
+            log: Some(log.clone()),
+            ..ServerOptions::new(authority.path(name))
+        };
+        ServerProcess::start(&options).unwrap().stop().unwrap();
+        let text = std::fs::read_to_string(log).unwrap();
+        assert_eq!(text.contains("is NOT ENCRYPTED, although --store-tls-ca-path"), is_plain, "{text}");
+    }
 }
 
 /// Starts a mock NATS server that reports this version.

@@ -120,9 +120,19 @@ async fn full_disk_logs_once_that_appends_are_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_certificate_that_expires_soon_is_in_the_json_log_the_metrics_and_the_findings() {
+    assert_certificate_is_reported(3, "expires at", "WARNING", "certificate_expires").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_expired_certificate_is_in_the_json_log_the_metrics_and_the_findings() {
+    assert_certificate_is_reported(-1, "expired at", "ERROR", "certificate_expired").await;
+}
+
+async fn assert_certificate_is_reported(days_left: i64, words: &str, level: &str, finding: &str) {
     let dir = tempfile::tempdir().unwrap();
     let (key, mut params) = (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
-    let end = Duration::from_secs(hstream_server::store::now_ms() / 1000 + 3 * 86_400);
+    let now_secs = hstream_server::store::now_ms() / 1000;
+    let end = Duration::from_secs(now_secs.saturating_add_signed(days_left * 86_400));
     params.not_after = rcgen::date_time_ymd(1970, 1, 1) + end;
     std::fs::write(dir.path().join("key"), key.serialize_pem()).unwrap();
     std::fs::write(dir.path().join("certificate"), params.self_signed(&key).unwrap().pem()).unwrap();
@@ -132,11 +142,11 @@ async fn a_certificate_that_expires_soon_is_in_the_json_log_the_metrics_and_the_
                  --advertised-listeners secure:hstream://localhost:0 --listeners-security-protocol-map secure:tls";
     let _server = Killed(after("true", &flags.split(' ').collect::<Vec<_>>(), dir.path()).spawn().unwrap());
     logged(&dir.path().join("log"), "Cluster is ready!").await;
-    let log = logged(&dir.path().join("log"), "--tls-cert-path expires at").await;
+    let log = logged(&dir.path().join("log"), &format!("--tls-cert-path {words}")).await;
     let lines = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
     let entries: Vec<serde_json::Value> = lines.map(|line| serde_json::from_str(line).expect(line)).collect();
-    let warning = entries.iter().find(|entry| entry["message"].as_str().unwrap().contains("expires at"));
-    assert_eq!(warning.unwrap()["level"], "WARNING");
+    let warning = entries.iter().find(|entry| entry["message"].as_str().unwrap().contains(words));
+    assert_eq!(warning.unwrap()["level"], level);
 
     let address = log.split_once("REST calls are at ").unwrap().1.split('"').next().unwrap();
     let sample =
@@ -149,5 +159,5 @@ async fn a_certificate_that_expires_soon_is_in_the_json_log_the_metrics_and_the_
         std::io::read_to_string(socket).unwrap()
     };
     poll("the metric", async || get("/metrics").lines().any(|line| line == sample)).await;
-    poll("the finding", async || get("/v1/findings").contains("certificate_expires")).await;
+    poll("the finding", async || get("/v1/findings").contains(finding)).await;
 }
