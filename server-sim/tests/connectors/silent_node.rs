@@ -83,6 +83,7 @@ async fn calls_for_a_frozen_node_are_refused_as_not_applied() {
     }
 
     frozen.resume().unwrap();
+    // Node 1 may still declare node 2 down, which ends a forwarded call. A read can be repeated.
+    eventually("the view still answers", TIMEOUT, async || execute("SELECT * FROM v;").await.ok()).await;
     assert!(cluster.client.list_connectors().await.unwrap().is_empty());
-    cluster.client.execute_query("DROP VIEW v;").await.expect("the view still exists");
 }
