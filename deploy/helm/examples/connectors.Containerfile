@@ -1,6 +1,6 @@
 # The server image plus a Python connector. Each connector has its own virtual environment.
-#   docker build -f connectors.Containerfile -t registry.example.com/hstream-server:1.0.0-faker .
-FROM registry.example.com/hstream-server:1.0.0
+#   docker build -f connectors.Containerfile -t registry.example.com/hstream-server:2.0.0-faker .
+FROM registry.example.com/hstream-server:2.0.0
 USER root
 RUN apt-get update -q \
     && apt-get install -q -y --no-install-recommends python3-venv \

@@ -2,7 +2,7 @@
 # have its own image; its folder is copied into the node pods when they start.
 image:
   repository: registry.example.com/hstream-server
-  tag: 1.0.0-faker
+  tag: 2.0.0-faker
 connectors:
   # For the included connectors.
   allowedHosts: ["db.example.com:5432"]

@@ -1,7 +1,7 @@
 # Airbyte's manifest sources, one of them with components. docs/guides/connectors/airbyte.md downloads their files.
 # Put the runner and the files into the server image, so that all nodes have the same versions:
 #
-#   FROM registry.example.com/hstream-server:1.0.0
+#   FROM registry.example.com/hstream-server:2.0.0
 #   USER root
 #   RUN apt-get update -q && apt-get install -q -y --no-install-recommends python3-venv \
 #       && python3 -m venv /opt/cdk && /opt/cdk/bin/pip install --no-cache-dir airbyte-cdk==7.39.1
@@ -10,7 +10,7 @@
 #   USER 10001:10001
 image:
   repository: registry.example.com/hstream-server
-  tag: 1.0.0-manifests
+  tag: 2.0.0-manifests
 connectors:
   sources:
     n8n: /opt/cdk/bin/source-declarative-manifest {} --manifest-path /opt/manifests/n8n.yaml

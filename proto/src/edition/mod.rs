@@ -10,6 +10,23 @@ mod session;
 use crate::metadata::{CAPABILITY_EDITION_2027, CAPABILITY_EDITION_2028};
 use std::{fmt, str::FromStr};
 
+/// The only edition that is accepted. It has no effect, except that nodes of 1.0 need it with each request.
+pub const YEAR: &str = "2028";
+
+/// Checks the edition that a program, a flag or a request names.
+///
+/// # Errors
+/// It is not [`YEAR`]. The message has the upgrade step.
+pub fn check(year: &str) -> Result<(), String> {
+    if year.trim() == YEAR {
+        return Ok(());
+    }
+    Err(REFUSAL.to_owned())
+}
+
+const REFUSAL: &str = "this edition is not supported, because the defaults of edition 2028 are the only ones; \
+    read the changes of 2.0 in CHANGELOG.md, and then remove the edition";
+
 /// A set of defaults, named after its year. It has all entries of the earlier editions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Edition {
