@@ -80,7 +80,7 @@ fi
 
 echo "setup: installing it now" >&2
 trap 'echo "setup: that failed; have the packages above installed, and run the command again" >&2' ERR
-$sudo apt-get update -q
+$sudo dev/apt.sh update -q
 case $packages in
 *postgresql*)
     # Debian's package would also create a database and start a server for it at every boot.
@@ -91,4 +91,4 @@ case $packages in
     ;;
 esac
 # shellcheck disable=SC2086
-$sudo apt-get install -q -y --no-install-recommends $packages
+$sudo dev/apt.sh install -q -y --no-install-recommends $packages

@@ -21,7 +21,7 @@ unpack() {
     command -v apt-get >/dev/null || fail "$1 is missing, and there is no apt-get; install it with your package manager"
     if ! apt-cache show "$1" >/dev/null 2>&1; then
         [ "$(id -u)" = 0 ] || fail "apt does not know the package $1; run: sudo apt-get update"
-        apt-get update -q
+        dev/apt.sh update -q
     fi
     libraries=$(apt-get install -s --no-install-recommends "$@" | sed -nE 's/^Inst (lib[^ ]+) .*/\1/p' | grep -v -- '-perl$' || true)
     rm -rf "$folder"
