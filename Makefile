@@ -12,7 +12,7 @@ help:
 	@echo "make node             the same for Node.js"
 	@echo "make erlang           the same for Erlang and Elixir"
 	@echo "make demo             send real rows through every language and a view, with a SIGKILL of the server; also builds what the README uses"
-	@echo "make test             run the unit and simulated tests, and all clients and SQL against one node"
+	@echo "make test             run the unit and simulated tests, and all clients and SQL against one node; WITH='lint system' is what CI runs"
 	@echo "make test-system      run the tests with NATS, clusters, failover and databases, and the guides"
 	@echo "make test-sql         run only the SQL tests of make test"
 	@echo "make test-all         run everything, with matrices and new seeds; PARTS='python upgrade' selects parts (docs/development/testing.md)"
@@ -37,13 +37,14 @@ demo:
 	@dev/setup.sh demo
 	@dev/demo.sh
 
-test test-system test-all:
-	@dev/setup.sh $@
-	@dev/test.sh $@ $(PARTS)
+test:
+	@dev/test.sh $@ $(WITH)
 
-test-sql:
-	@dev/setup.sh test
+test-sql test-system:
 	@dev/test.sh $@
+
+test-all:
+	@dev/test.sh $@ $(PARTS)
 
 test-connectors:
 	@$(MAKE) --no-print-directory test-all PARTS=connectors

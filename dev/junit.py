@@ -2,6 +2,8 @@
 
 SKIPPED is the number of skipped tests that the report does not list.
 The file that HSTREAM_TEST_TIMES names gets a line `SECONDS<TAB>SUITE<TAB>NAME` for each test.
+
+junit.py REPORT --failed: prints a cargo-nextest filter for the first ten failed tests.
 """
 
 import os
@@ -15,7 +17,11 @@ def main(report: str, suite: str, unlisted: str = "0") -> int:
     except (OSError, ElementTree.ParseError) as error:
         print(f"{suite}: no report of the tests: {error}")
         return 1
-    failed = sum(1 for case in cases if case.find("failure") is not None or case.find("error") is not None)
+    failures = [case for case in cases if case.find("failure") is not None or case.find("error") is not None]
+    if suite == "--failed":
+        print(" | ".join(f"test(={case.get('name')})" for case in failures[:10]) or "none()")
+        return 0
+    failed = len(failures)
     skipped = sum(1 for case in cases if case.find("skipped") is not None)
     times = os.environ.get("HSTREAM_TEST_TIMES")
     if times:

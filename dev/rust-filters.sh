@@ -37,6 +37,12 @@ system_tests="($(any_of \
 # `make test` has all others.
 default_tests="(not ($system_tests | $extended_tests))"
 
+# Those of them that only compute, or run on a simulated clock. They run at the lowest priority, beside the other suites.
+clockless_tests="($default_tests & $(any_of \
+    'package(hstream-sql) | package(hstream-zone) | package(hstreamdb-proto)' \
+    'package(hstream-cluster) & test(/^swim::/)' \
+    'binary(=faults) & test(/^consumer_histories::/)'))"
+
 # The server's tests that take their store from HSTREAM_TEST_STORE. `make test-all` repeats them on NATS.
 tests_for_any_store="(package(hstream-server) & $(any_of \
     'binary(=node) & test(/^(admin|appends|atomicity|clients|holds|lifecycle|poison|reads|stats|streams|subscription_policies|subscriptions|surprises)::/)' \

@@ -8,7 +8,7 @@ suite=$1
 filter="($2) - test(/(^|::)helper::/)"
 shift 2
 profile=${HSTREAM_TEST_ALL:+all}
-profile=${profile:-default}
+profile=${NEXTEST_PROFILE:-${profile:-default}}
 export PROPTEST_RNG_SEED=${HSTREAM_TEST_SEED:-1}
 # About half of a test's time is spent waiting.
 export NEXTEST_TEST_THREADS=${NEXTEST_TEST_THREADS:-$((2 * $(nproc)))}
@@ -30,4 +30,10 @@ rm -f "$report"
 nextest run -E "$filter" "$@"
 status=$?
 python3 dev/junit.py "$report" "$suite" "$skipped" || exit 1
+
+# A test that passes alone is flaky, which is a fault too. So this only tells the reader which kind to look for.
+if [ "$status" != 0 ] && [ -n "${CI:-}" ]; then
+    echo "Repeating the failed tests alone."
+    nextest run --test-threads 1 --status-level pass --failure-output never -E "$(python3 dev/junit.py "$report" --failed)" "$@"
+fi
 exit "$status"

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Runs the suites of dev/test.sh one at a time, and reports their counts and times.
+# Runs the suites of dev/test.sh, and reports their counts and times.
 
 scratch=$(mktemp -d)
 # `timeout` passes the signal on to all that it has started.
@@ -55,11 +55,31 @@ suite() {
     count "$name" "$passed" "$failed" "$skipped"
 }
 
+# beside FUNCTION: starts suites that get only the processor time that the others leave unused. So their results must not depend on
+# the real clock. Call `wait_for_suites_beside` before the report.
+beside() {
+    (
+        trap 'kill $(jobs -p) 2>/dev/null' EXIT
+        suite_timeout=90m
+        renice -n 19 -p "$BASHPID" >/dev/null
+        "$1"
+    ) >>"$scratch/beside" 2>&1 &
+}
+
+wait_for_suites_beside() {
+    if [ -f "$scratch/beside" ]; then
+        wait
+        cat "$scratch/beside"
+        rm "$scratch/beside"
+    fi
+}
+
 # Prints the summary, and fails if a test has failed.
 report() {
     local name failed
     printf '\n  Wall s   CPU s\n'
-    awk '{ printf "%8d %7d  %s\n", $1, $2 + $3, $4 }' "$scratch/times"
+    awk -v wall="$SECONDS" '{ printf "%8d %7d  %s\n", $1, $2 + $3, $4; cpu += $2 + $3 }
+        END { printf "%8d %7d  the whole run\n", wall, cpu }' "$scratch/times"
     printf '\nThe slowest tests\n'
     sort -rn "$HSTREAM_TEST_TIMES" | awk -F'\t' 'NR <= 10 { printf "%8.1f s  %s: %s\n", $1, $2, $3 }'
     # A CI service may keep only the end of the output.

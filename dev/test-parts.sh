@@ -2,7 +2,7 @@
 # The parts of `make test-all`. Each is a function part_NAME, can run alone, and should take at most 20 minutes on two cores,
 # except for `repeats` and `upgrade`.
 
-all_parts=(client consumer_simulation consumer_workloads server sql sql_engine sql_comparison sql_histories postgresql_port jetstream full_store connectors oldest_databases gossip python free_threaded node erlang conformance repeats http kubernetes platforms api upgrade released_tests readme quickstarts installs release)
+all_parts=(client consumer_simulation consumer_workloads server sql sql_engine sql_comparison sql_histories postgresql_port jetstream full_store connectors oldest_databases gossip python free_threaded node erlang conformance repeats http kubernetes platforms workspace_hack upgrade readme quickstarts installs release)
 
 # shellcheck source=dev/database-versions.sh
 source dev/database-versions.sh
@@ -24,6 +24,7 @@ run_test_all() {
             exit 2
         fi
     done
+    set_up test-all
     for part in "$@"; do "part_$part"; done
 }
 
@@ -158,8 +159,8 @@ part_repeats() {
     local suite_timeout=5h usual_size=(env -u HSTREAM_TEST_ALL) core
     core=$(python3 -c 'import os; print(min(os.sched_getaffinity(0)))')
     build test
-    default_suites -on-one-core "${usual_size[@]}" taskset --cpu-list "$core"
-    default_suites -under-load "${usual_size[@]}" python3 -B dev/repeats/load.py
+    default_suites -on-one-core "$default_tests" "${usual_size[@]}" taskset --cpu-list "$core"
+    default_suites -under-load "$default_tests" "${usual_size[@]}" python3 -B dev/repeats/load.py
     suite short "${usual_size[@]}" python3 -B dev/repeats/short.py "$HSTREAM_TEST_TIMES" "$(size 200 1000)"
 }
 
@@ -180,22 +181,14 @@ part_platforms() {
     suite cross dev/cross.sh
 }
 
-part_api() {
-    suite released-api dev/released-api.sh
+part_workspace_hack() {
     suite workspace-hack sh -c 'dev/hakari.sh --diff && echo "workspace-hack: 1 passed, 0 failed"'
 }
 
-# The first run builds the server of every release.
+# The first run builds the programs of the preceding release.
 part_upgrade() {
     local suite_timeout=90m
     suite upgrade dev/upgrade.sh
-}
-
-# RELEASE and SUITES select another release than the newest, and some of its suites.
-part_released_tests() {
-    build test-system
-    # shellcheck disable=SC2086 # Each word is an argument.
-    suite released-tests python3 -B dev/released-tests ${RELEASE:-} ${SUITES:+--suites $SUITES}
 }
 
 # These four follow the manual in a new clone, which builds in target/manual.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Lists the suites of each test command: dev/test.sh test | test-sql | test-system | test-all [PART...]
+# Lists the suites of each test command: dev/test.sh test [lint] [system] | test-sql | test-system | test-all [PART...]
 #
 # docs/development/testing.md says which command a test belongs to. The last line is `N passed, N failed, N skipped`.
 set -uo pipefail
@@ -18,8 +18,24 @@ export ERL_FLAGS="+sbwt none +sbwtdcpu none +sbwtdio none ${ERL_FLAGS:-}"
 languages=rust,python,node,erlang
 
 # cargo-nextest would otherwise build the examples later.
+targets=(--lib --bins --tests --examples)
+
+give_up() {
+    count "$1" 0 1 0
+    report
+    exit 1
+}
+
+# set_up COMMAND...: installs the tools of each command.
+set_up() {
+    local command
+    for command in "$@"; do
+        timed "setup-$command" dev/setup.sh "$command" || give_up setup
+    done
+}
+
 compile() {
-    dev/build.sh --workspace --lib --bins --tests --examples --message-format=json-render-diagnostics >"$HSTREAM_CARGO_MESSAGES"
+    dev/build.sh --workspace "${targets[@]}" --message-format=json-render-diagnostics >"$HSTREAM_CARGO_MESSAGES"
 }
 
 install_packages() {
@@ -32,11 +48,9 @@ install_packages() {
 
 # build [COMMAND]: compiles everything, and installs the packages with the libraries that the command's tests use.
 build() {
-    if ! { timed compiling compile && touch "$scratch/compiled" && { [ $# = 0 ] || timed installing install_packages "$1"; }; }; then
-        count build 0 1 0
-        report
-        exit 1
-    fi
+    timed compiling compile || give_up build
+    touch "$scratch/compiled"
+    if [ $# -gt 0 ]; then timed installing install_packages "$1" || give_up build; fi
 }
 
 # A second compilation wastes minutes, and replaces programs while tests run them.
@@ -53,13 +67,14 @@ rust_suite() {
     suite "$1" dev/rust-tests.sh "$@"
 }
 
-# default_suites SUFFIX [WRAPPER...]: the suites of `make test`, each with the suffix in its name, and started by the wrapper.
+# default_suites SUFFIX FILTER [WRAPPER...]: the suites of `make test`, each with the suffix in its name, and started by the wrapper.
+# The filter selects the Rust tests.
 default_suites() {
-    local suffix=$1 language
-    shift
+    local suffix=$1 filter=$2 language
+    shift 2
     # A test that needs one of these belongs to `make test-system`. It must fail here even if they are installed.
     local -x HSTREAM_NATS_SERVER=/only/in/make-test-system HSTREAM_POSTGRES_BIN=/only/in/make-test-system
-    suite "rust$suffix" "$@" dev/rust-tests.sh rust "$default_tests"
+    suite "rust$suffix" "$@" dev/rust-tests.sh rust "$filter"
     suite "doctests$suffix" "$@" cargo test -q --locked --doc
     for language in python node erlang; do
         suite "$language$suffix" "$@" "bindings-$language/test.sh"
@@ -69,23 +84,11 @@ default_suites() {
     suite "examples$suffix" "$@" examples/test.sh
 }
 
-run_test() {
-    build test
-    default_suites ""
-    check_nothing_was_recompiled
-}
-
-run_test_sql() {
-    build
-    rust_suite sql "$default_tests & (package(hstream-sql) | $server_sql_tests)"
-}
-
-run_test_system() {
+system_suites() {
     local language
-    build test-system
-    rust_suite rust "$system_tests"
+    rust_suite rust-system "$system_tests"
     HSTREAM_TEST_STORE=nats rust_suite jetstream "$store_tests"
-    suite conformance target/debug/conformance --target test-system --languages rust
+    suite conformance-system target/debug/conformance --target test-system --languages rust
     suite failover target/debug/failover --languages "$languages" --seconds 25 --faults kill
     suite failover-jetstream target/debug/failover-jetstream --rounds 3
     suite sql-duckdb tests/sql/test.sh
@@ -94,12 +97,57 @@ run_test_system() {
     suite postgresql tests/postgresql/test.sh
     suite protocol tests/protocol/test.sh
     for language in python node erlang; do
-        suite "$language" "bindings-$language/test.sh" system
+        suite "$language-system" "bindings-$language/test.sh" system
     done
     suite guides tests/guides/test.sh --one-language
     suite published tests/compat/python/test.sh
     suite helm dev/helm.sh
+}
+
+clockless_suites() {
+    if [ -n "$with_lint" ]; then suite lint dev/lint.sh without-clippy; fi
+    NEXTEST_PROFILE=beside rust_suite rust-clockless "$clockless_tests"
+}
+
+# run_test [lint] [system]: with these, it also does the work of `make lint` and `make test-system`, in the same build.
+run_test() {
+    local command=test with_lint="" addition
+    for addition in "$@"; do
+        case $addition in
+        lint) with_lint=1 ;;
+        system) command=test-system ;;
+        *) usage ;;
+        esac
+    done
+    set_up ${with_lint:+lint} "$command"
+    if [ -n "$with_lint" ]; then
+        export RUSTC_WORKSPACE_WRAPPER=$PWD/dev/clippy.sh
+        targets+=(--benches)
+    fi
+    build "$command"
+    beside clockless_suites
+    default_suites "" "$default_tests - $clockless_tests"
+    if [ "$command" = test-system ]; then system_suites; fi
+    wait_for_suites_beside
     check_nothing_was_recompiled
+}
+
+run_test_sql() {
+    set_up test
+    build
+    rust_suite sql "$default_tests & (package(hstream-sql) | $server_sql_tests)"
+}
+
+run_test_system() {
+    set_up test-system
+    build test-system
+    system_suites
+    check_nothing_was_recompiled
+}
+
+usage() {
+    echo "usage: dev/test.sh test [lint] [system] | test-sql | test-system | test-all [PART...]" >&2
+    exit 2
 }
 
 unset HSTREAM_TEST_ALL
@@ -111,10 +159,7 @@ test-all)
     source dev/test-parts.sh
     seed=$((RANDOM << 15 | RANDOM))
     ;;
-*)
-    echo "usage: dev/test.sh test | test-sql | test-system | test-all [PART...]" >&2
-    exit 2
-    ;;
+*) usage ;;
 esac
 export HSTREAM_TEST_SEED=${HSTREAM_TEST_SEED:-$seed}
 echo "HSTREAM_TEST_SEED=$HSTREAM_TEST_SEED"
