@@ -41,7 +41,7 @@ const FILES: &[File] = files! {
         "charts.js" "uplot/uPlot.iife.min.js" "overview.js" "store.js" "streams.js" "stream_actions.js" "records.js"
         "search.js" "subscriptions.js" "subscription_actions.js" "connectors.js" "queries.js" "sql.js" "statement.js"
         "queue_actions.js" "tables.js" "table_rows.js" "columns.js" "results.js" "status.js" "lineage.js" "layout.js"
-        "listing.js" "holds.js" "edition.js" "queues.js" "jobs.js" "findings.js" "storage.js";
+        "listing.js" "holds.js" "queues.js" "jobs.js" "findings.js" "storage.js";
 };
 
 pub(super) fn routes() -> Router<HttpContext> {

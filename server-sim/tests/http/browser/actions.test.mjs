@@ -50,7 +50,7 @@ before(async () => {
   await call('POST', 'streams', { stream_name: 'orders', shard_count: 2 })
   const order = (_, id) => ({ key: `k${id % 10}`, data: { id, note: id === 7 ? MARKUP : 'plain' } })
   await call('POST', 'streams/orders/records', [...Array.from({ length: 120 }, order), { key: 'k3', data: 'text' }])
-  await call('POST', 'subscriptions', { subscription_id: 'billing', stream_name: 'orders' })
+  await call('POST', 'subscriptions', { subscription_id: 'billing', stream_name: 'orders', offset: 'LATEST' })
   await call('POST', 'sql', { sql: 'CREATE STREAM copied AS SELECT id FROM orders' })
 })
 
@@ -352,6 +352,14 @@ test('the SQL editor shows exact values and live rows, and asks before it drops'
     await confirm(answer)
   }
   await until('the stream is dropped', async () => (await call('GET', 'streams/doomed')) === 404)
+})
+
+test('an address of the manual opens, and requests name the defaults for nodes of release 1.0', async () => {
+  await page.goto(url('?edition=2028#/sql'))
+  const sent = page.waitForRequest(url('v1/sql'))
+  await runSql('SELECT 7 / 2 AS half')
+  assert.equal((await sent).headers()['x-hstream-edition'], '2028')
+  await page.getByRole('table', { name: 'Results' }).getByRole('cell', { name: '3', exact: true }).waitFor()
 })
 
 test('the SQL editor shows resources as tables', async () => {

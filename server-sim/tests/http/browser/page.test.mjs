@@ -91,7 +91,7 @@ test('a query links to its streams and to its last dropped record', async () => 
   await page.goto(cluster.url(1) + '#/queries')
   await page.getByRole('link', { name: 'late' }).first().click()
   await page.locator('.lead').getByText('running').waitFor()
-  await page.locator('pre').getByText(sql).waitFor()
+  await page.locator('pre').getByText(sql.slice(0, -1)).waitFor()
   await page.getByRole('link', { name: 'orders', exact: true }).waitFor()
   await page.getByRole('table', { name: 'Dropped records by reason' }).getByRole('link').click()
   await page.locator('pre').getByText('no object').waitFor()

@@ -2,7 +2,6 @@
 
 import { address } from './address.js'
 import { connector, connectors } from './connectors.js'
-import { offerEdition } from './edition.js'
 import { element, fill } from './elements.js'
 import { lineage } from './lineage.js'
 import { condition, overview } from './overview.js'
@@ -274,7 +273,6 @@ addEventListener('keydown', (event) => {
   if (field !== null) event.preventDefault()
   field?.focus()
 })
-offerEdition(/** @type {HTMLElement} */ (document.getElementById('edition')))
 addEventListener('hashchange', show)
 show()
 follow()

@@ -1,11 +1,11 @@
 // Requests to the server that served the page.
 
-import { editionHeader } from './edition.js'
-
 /** Timeout of a request for data. */
 const WITHIN_MS = 10_000
 /** Timeout of an action. The server waits up to 150 s for a connector program. */
 const ACTION_WITHIN_MS = 160_000
+/** A load balancer can send a request to a node of release 1.0, which has other defaults without the last header. */
+const HEADERS = { accept: 'application/json', 'content-type': 'application/json', 'x-hstream-edition': '2028' }
 
 /** The server responded with an error. */
 export class Refused extends Error {
@@ -28,9 +28,8 @@ export class Refused extends Error {
  * @throws {Refused} if the server responds with an error
  */
 export async function send(method, path, body, signal) {
-  const headers = { accept: 'application/json', 'content-type': 'application/json', ...editionHeader() }
   const text = typeof body === 'object' ? JSON.stringify(body) : body
-  const response = await fetch(path, { method, headers, body: text, signal })
+  const response = await fetch(path, { method, headers: HEADERS, body: text, signal })
   if (response.ok) return response
   const problem = await response.json().catch(() => ({}))
   throw new Refused(response.status, problem.message ?? `the server responded with status ${response.status}`)

@@ -22,7 +22,7 @@ const TIMEOUT_MS = 24 * 3600 * 1000
  * @param {Listener} listener
  */
 export async function run(sql, signal, listener) {
-  const response = await send('POST', '/v1/sql', { sql, warnings: true, wait: true, timeout_ms: TIMEOUT_MS }, signal)
+  const response = await send('POST', '/v1/sql', { sql, warnings: true, timeout_ms: TIMEOUT_MS }, signal)
   const isLive = response.headers.get('content-type') === 'application/x-ndjson'
   listener.start?.(isLive)
   if (response.body === null) return
