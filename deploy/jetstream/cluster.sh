@@ -50,16 +50,13 @@ nats_binary() {
     printf '%s\n' "$found"
 }
 
-# began PID: prints the wall-clock start time of a process.
-began() { ps -o lstart= -p "$1" | xargs; }
-
 # mark PID: prints a value that distinguishes a process from a later one with the same pid. On Linux the wall-clock start time is
 # not enough, because it changes when the clock is set.
 mark() {
     if [ -r "/proc/$1/stat" ]; then
         echo "$(cat /proc/sys/kernel/random/boot_id) $(sed 's/.*) //' "/proc/$1/stat" | cut -d ' ' -f 20)"
     else
-        began "$1"
+        ps -o lstart= -p "$1" | xargs
     fi
 }
 
@@ -67,8 +64,8 @@ mark() {
 runs() {
     local pid since
     { read -r pid && read -r since; } 2>/dev/null <"$dir/$1.pid" || return 1
-    # A reused pid and a zombie both count as not running. Release 0.6 Connectors stored the wall-clock start time.
-    { [ "$(mark "$pid")" = "$since" ] || [ "$(began "$pid")" = "$since" ]; } &&
+    # A reused pid and a zombie both count as not running.
+    [ "$(mark "$pid")" = "$since" ] &&
         # A zombie can be reaped between the two tests, and then has no state.
         ps -o stat= -p "$pid" | grep -q '^ *[^Z ]'
 }

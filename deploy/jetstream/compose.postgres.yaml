@@ -1,13 +1,11 @@
 # Adds the PostgreSQL port to the nodes of compose.yaml, without TLS.
 #
-#   export HSTREAM_POSTGRES_CLIENT_TIME_ZONE=true
 #   docker compose -f deploy/jetstream/compose.yaml -f deploy/jetstream/compose.postgres.yaml up --build -d
 #   psql postgresql://127.0.0.1:6573,127.0.0.1:6583,127.0.0.1:6593/hstream
 x-postgres: &postgres
   HSTREAM_POSTGRES_PORT: "6573"
   HSTREAM_POSTGRES_ADDRESS: 0.0.0.0
   HSTREAM_POSTGRES_ALLOW_PLAINTEXT: "true"
-  HSTREAM_POSTGRES_CLIENT_TIME_ZONE: ${HSTREAM_POSTGRES_CLIENT_TIME_ZONE:-false}
 
 services:
   hstream-1:

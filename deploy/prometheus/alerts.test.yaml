@@ -213,7 +213,7 @@ tests:
           - exp_labels: { severity: warning, query: late }
             exp_annotations:
               summary: "Query late has aborted"
-              description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY late;` resumes it from where it stopped. With `--auto-resume-queries`, a query that lacked memory resumes when a node has room."
+              description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY late;` resumes it from where it stopped. A query that lacked memory resumes by itself when a node has room."
       - alertname: HStreamQueryFallsBehind
         eval_time: 30m
         exp_alerts:

@@ -231,7 +231,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Query {{ $labels.query }} has aborted"
-          description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY {{ $labels.query }};` resumes it from where it stopped. With `--auto-resume-queries`, a query that lacked memory resumes when a node has room."
+          description: "The console and `SHOW QUERIES;` show the cause. `RESUME QUERY {{ $labels.query }};` resumes it from where it stopped. A query that lacked memory resumes by itself when a node has room."
 
       - alert: HStreamTableFull
         expr: max by (table) (hstream_table_full) == 1

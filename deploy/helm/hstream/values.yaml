@@ -105,7 +105,7 @@ tls:
   secret: ""
   # Require a client certificate signed by ca.crt of that Secret.
   clientCertificates: false
-  # Exempt signed webhook requests from clientCertificates. Nodes before 0.8 do not start with this.
+  # Exempt signed webhook requests from clientCertificates.
   webhooksWithoutClientCertificate: false
   # Lets cert-manager create and renew that Secret.
   certManager:
@@ -142,19 +142,14 @@ outside:
 # Public host names under which browsers reach port 6572, such as those of an Ingress. With tokens or TLS any name works.
 httpHosts: []
 
-# Port 6573 for PostgreSQL clients, such as psql and Grafana. Nodes before 0.8 do not start with this.
+# Port 6573 for PostgreSQL clients, such as psql and Grafana.
 postgres:
   enabled: false
   # Accept clients without TLS, whose tokens are then sent unencrypted. Required if `tls` is not set.
   allowPlaintext: false
-  # The edition of the sessions that do not choose one, such as 2028. Nodes before 1.0 do not start with this.
-  edition: ""
 
 # The log format of the nodes: text, or json for one object per line.
 logFormat: text
-
-# The edition whose defaults the nodes' flags get, such as 2028. It does not change the defaults of requests.
-edition: ""
 
 # The SQL dialect of statements that do not choose one: 2 is standard SQL, and 1 is the SQL of release 0.6 Views.
 sqlDialect: 2
@@ -207,13 +202,13 @@ resources:
 # Default: resources.limits.memory, or else the machine's memory.
 memoryLimit: ""
 
-# The maximum memory of one table, view or continuous query, up to 32Gi. Default: 2Gi. Nodes before 0.9 do not start with this.
+# The maximum memory of one table, view or continuous query, up to 32Gi. Default: 2Gi.
 maxStateSize: ""
 
 # The nodes pause all queries when they start. RESUME QUERY continues each.
 pauseQueries: false
 
-# Each node that starts pauses all connectors. RESUME CONNECTOR continues each. Nodes before 0.8 do not start with this.
+# Each node that starts pauses all connectors. RESUME CONNECTOR continues each.
 pauseConnectors: false
 
 # Pod anti-affinity, for both the nodes and the NATS peers.

@@ -68,6 +68,8 @@ def test_the_schema_knows_every_value_and_no_other() -> None:
     defaults["config"] = dict.fromkeys(["hserver", "hstore", "store"])
     # A parent chart sets these.
     defaults.update(dict.fromkeys(["global", "enabled"]))
+    # Values of the manual of release 1.0, which have no effect.
+    defaults["edition"] = defaults["postgres"]["edition"] = None
     compare(schema, defaults, "")
 
 
@@ -118,6 +120,9 @@ def test_the_schema_knows_every_value_and_no_other() -> None:
         ({"config": {"hserver": {"tokens": ["x"]}}}, ["config.hserver.tokens", "tokens.secret"]),
         ({"config": {"hserver": {"http-hosts": ["x"]}}}, ["config.hserver.http-hosts", "httpHosts"]),
         ({"postgres": {"enabled": True}}, ["the port needs TLS", "postgres.allowPlaintext"]),
+        ({"edition": 2027}, ["edition: 2027 is not supported", "remove the value"]),
+        ({"postgres": {"edition": "none"}}, ["postgres.edition: none is not supported"]),
+        ({"config": {"hserver": {"edition": 2027}}}, ["config.hserver.edition: 2027 is not supported"]),
         ({"httpHosts": ["https://console.example.com"]}, ["/httpHosts/0", "does not match"]),
         ({"config": {"store": {"url": "nats://x"}}}, ["config.store.url", "store.external"]),
         ({"config": {"server": {}}}, ["'server'", "'hserver'"]),
@@ -222,7 +227,7 @@ def test_hosts_of_an_ingress_get_into_the_configuration() -> None:
         return json.loads(Release(given).find("ConfigMap", "hstream")["data"]["config.yaml"])["hserver"]
 
     assert server({"httpHosts": ["console.example.com"]})["http-hosts"] == ["console.example.com"]
-    assert "http-hosts" not in server({}), "nodes of an earlier release take the file, too"
+    assert "http-hosts" not in server({})
 
 
 def test_optional_server_settings_get_into_the_configuration() -> None:
@@ -230,11 +235,11 @@ def test_optional_server_settings_get_into_the_configuration() -> None:
         return json.loads(Release(given).find("ConfigMap", "hstream")["data"]["config.yaml"])["hserver"]
 
     assert server({"logFormat": "json"})["log-format"] == "json"
-    assert server({"edition": 2027})["edition"] == 2027
-    assert "edition" not in server({})
     postgres = {"enabled": True, "allowPlaintext": True}
-    assert server({"postgres": {**postgres, "edition": 2028}})["postgres-edition"] == 2028
-    assert "postgres-edition" not in server({"postgres": postgres, "edition": 2028})
+    plain = server({"postgres": postgres})
+    assert (plain["edition"], plain["postgres-edition"]) == (2028, 2028), "pods of release 1.0 read the file, too"
+    for year in (2028, "2028", ""):
+        assert server({"edition": year, "postgres": {**postgres, "edition": year}}) == plain
     assert server({"sqlDialect": 1})["sql-dialect"] == 1
     assert server({"memoryLimit": "512Mi"})["memory-limit"] == "512Mi"
     assert server({"maxStateSize": "8Gi"})["max-state-size"] == "8Gi"

@@ -37,9 +37,8 @@ def documented_values() -> Dict[str, Object]:
 #: Values that change the nodes' configuration and that no example has.
 OTHERS = {
     "logFormat": "json",
-    "edition": 2028,
     "sqlDialect": 1,
-    "postgres": {"enabled": True, "edition": 2028},
+    "postgres": {"enabled": True},
     "httpHosts": ["console.example.com"],
     "tls": {"secret": "hstream-tls", "clientCertificates": True, "webhooksWithoutClientCertificate": True},
     "store": {"streamReplicas": 1, "minStreamReplicas": 1},

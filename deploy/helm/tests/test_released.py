@@ -1,4 +1,4 @@
-"""Tests `helm upgrade` from the last two released charts: old values work, and immutable fields do not change."""
+"""Tests `helm upgrade` from the last released chart: old values work, and immutable fields do not change."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ REPOSITORY = CHART.parents[2]
 RELEASES = re.findall(r"^releases=\((.+)\)$", (REPOSITORY / "dev" / "releases.sh").read_text("utf-8"), re.M)[0].split()
 
 
-@pytest.fixture(scope="module", params=RELEASES[-2:])
+@pytest.fixture(scope="module", params=RELEASES[-1:])
 def released(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The chart and its examples as they were released."""
     git = ["git", "-C", str(REPOSITORY), "archive", request.param, "deploy/helm"]

@@ -1,6 +1,12 @@
 {{/* Rejects invalid combinations of values that are valid on their own. */}}
 {{- define "hstream.checks" -}}
 {{- $store := .Values.store -}}
+{{- range $path, $year := dict "edition" .Values.edition "postgres.edition" (.Values.postgres).edition
+    "config.hserver.edition" (.Values.config.hserver).edition "config.hserver.postgres-edition" (get (.Values.config.hserver | default dict) "postgres-edition") -}}
+{{- if and $year (ne (toString $year) "2028") -}}
+{{- fail (printf "%s: %v is not supported, because the defaults of 2028 are the only ones. Read the upgrade steps in CHANGELOG.md, and remove the value" $path $year) -}}
+{{- end -}}
+{{- end -}}
 {{- if and (eq $store.type "volume") (gt (int .Values.replicaCount) 1) -}}
 {{- fail (printf "replicaCount: %d nodes cannot share one volume. Set replicaCount: 1, or store.type: nats for a cluster" (int .Values.replicaCount)) -}}
 {{- end -}}
@@ -47,7 +53,7 @@
 {{- end -}}
 {{- range $key, $instead := dict
     "id" "the number of the pod" "bind-address" "bindAddress" "port" "6570" "internal-port" "6571" "http-port" "6572" "http-address" "bindAddress"
-    "http-hosts" "httpHosts" "postgres-port" "postgres.enabled" "postgres-edition" "postgres.edition" "postgres-address" "bindAddress" "postgres-allow-plaintext" "postgres.allowPlaintext"
+    "http-hosts" "httpHosts" "postgres-port" "postgres.enabled" "postgres-address" "bindAddress" "postgres-allow-plaintext" "postgres.allowPlaintext"
     "advertised-address" "the name of the pod" "gossip-address" "the address of the pod" "seed-nodes" "replicaCount"
     "gossip-key" "existingSecret" "gossip-key-path" "existingSecret" "tokens" "tokens.secret" "token-path" "tokens.secret"
     "enable-tls" "tls.secret" "tls-key-path" "tls.secret" "tls-cert-path" "tls.secret" "tls-ca-path" "tls.clientCertificates"

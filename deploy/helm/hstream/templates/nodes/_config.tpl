@@ -8,6 +8,8 @@
 {{- $_ := set $io "export-path" . -}}
 {{- end -}}
 {{- $server := dict "bind-address" .Values.bindAddress "port" 6570 "internal-port" 6571 "auto-init" true "hstream-io" $io -}}
+{{- /* A pod of release 1.0 that restarts during an upgrade reads this file. It needs both years to behave like the other pods. */ -}}
+{{- $_ := set $server "edition" 2028 -}}
 {{- $_ := set $server "http-port" 6572 -}}
 {{- $_ := set $server "http-address" .Values.bindAddress -}}
 {{- with .Values.httpHosts -}}
@@ -19,18 +21,13 @@
 {{- if .Values.postgres.allowPlaintext -}}
 {{- $_ := set $server "postgres-allow-plaintext" true -}}
 {{- end -}}
-{{- with .Values.postgres.edition -}}
-{{- $_ := set $server "postgres-edition" (int .) -}}
-{{- end -}}
+{{- $_ := set $server "postgres-edition" 2028 -}}
 {{- end -}}
 {{- if eq (toString .Values.logFormat) "json" -}}
 {{- $_ := set $server "log-format" "json" -}}
 {{- end -}}
 {{- if eq (toString .Values.sqlDialect) "1" -}}
 {{- $_ := set $server "sql-dialect" 1 -}}
-{{- end -}}
-{{- with .Values.edition -}}
-{{- $_ := set $server "edition" (int .) -}}
 {{- end -}}
 {{- with .Values.memoryLimit -}}
 {{- $_ := set $server "memory-limit" . -}}
