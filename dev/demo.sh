@@ -43,5 +43,5 @@ echo
 echo "demo: README.md continues with these programs, which need no further build:"
 echo "  $bin/hstream-server"
 [[ $languages != *python* ]] || echo "  $bin/python, which has the package hstreamdb"
-echo "  $bin/hstream --edition 2028 sql"
+echo "  $bin/hstream sql"
 echo "They are not optimised. For real loads and measurements, use make python, make node or make erlang."

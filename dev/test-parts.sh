@@ -188,6 +188,8 @@ part_workspace_hack() {
 # The first run builds the programs of the preceding release.
 part_upgrade() {
     local suite_timeout=90m
+    build test-system
+    suite stored-data tests/stored_data/test.sh all
     suite upgrade dev/upgrade.sh
 }
 

@@ -82,6 +82,7 @@ default_suites() {
     suite "conformance$suffix" "$@" target/debug/conformance --target test --languages "$languages"
     suite "values$suffix" "$@" tests/values/test.sh
     suite "examples$suffix" "$@" examples/test.sh
+    suite "stored-data$suffix" "$@" tests/stored_data/test.sh
 }
 
 system_suites() {
@@ -95,6 +96,7 @@ system_suites() {
     suite capture tests/capture/test.sh
     suite full-store tests/full_store/test.sh
     suite postgresql tests/postgresql/test.sh
+    suite stored-data-system tests/stored_data/test.sh system
     suite protocol tests/protocol/test.sh
     for language in python node erlang; do
         suite "$language-system" "bindings-$language/test.sh" system

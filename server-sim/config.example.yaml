@@ -18,10 +18,6 @@ hserver:
   postgres-address: 127.0.0.1
   # Accept PostgreSQL clients on other machines without TLS.
   postgres-allow-plaintext: false
-  # Start a session in the time zone that its client names. Default: true with the edition.
-  postgres-client-time-zone: true
-  # The edition of the sessions that do not set hstream.edition.
-  postgres-edition: 2028
   # Address advertised to clients. Default: the bind address.
   advertised-address: hstream.example.com
   # Additional listeners. Each entry opens its port, and its clients are given the addresses with the same key.
@@ -39,16 +35,10 @@ hserver:
   #  memory-limit: 512MiB
   # Maximum memory of one table, view or continuous query.
   max-state-size: 2GiB
-  # The edition whose defaults the omitted keys get. It does not change the defaults of requests.
-  edition: 2028
   # Pause the existing queries and views instead of starting them.
   pause-queries: false
-  # Resume a query that was aborted for lack of memory once a node has room for it. Default without an edition: false.
-  auto-resume-queries: true
   # Pause the existing connectors instead of starting them.
   pause-connectors: false
-  # Count delayed records towards a subscription's max_unacked_records.
-  count-delayed-records: false
   # SQL dialect of statements that do not choose one: 2 is standard SQL, and 1 is the SQL of release 0.6 Views.
   sql-dialect: 2
   # Callers must send one of these as `authorization: Basic <token>`. Without tokens there is no authentication.

@@ -9,7 +9,7 @@ import { connect } from 'hstreamdb'
 const file = process.argv[2] ?? 'position'
 const from = await readFile(file, 'utf8').catch(() => 'earliest')
 
-await using client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570', { edition: 2028 })
+await using client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570')
 const reader = await client.streamReader('events', { from, until: 'latest' })
 let events = 0
 for await (const batch of reader) {

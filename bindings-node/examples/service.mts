@@ -5,7 +5,7 @@
 import express from 'express'
 import { connect, HStreamError } from 'hstreamdb'
 
-const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570', { edition: 2028 })
+const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570')
 await client.createQueue('events', { orderByKey: true })
 const producer = await client.producer('events', { compression: 'gzip' })
 

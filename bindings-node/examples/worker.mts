@@ -8,7 +8,7 @@ interface Event {
   amount: number
 }
 
-const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570', { edition: 2028 })
+const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570')
 await client.createQueue('events', { orderByKey: true })
 const consumer = await client.consumer('events')
 consumer.on('reconnecting', ({ error }) => console.error(`connection lost: ${error.message}`))
@@ -21,6 +21,6 @@ await consumer.runRecords(
     const { amount } = record.value as Event
     console.log(`${record.key} owes ${amount}`)
   },
-  { concurrency: 4, expect: 'hrecord' },
+  { concurrency: 4 },
 )
 await client.close()

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use hstreamdb::{
     Client, ClientEvent, Node,
-    bindings::{AppendOptions, CancelSafe, QueryDelivery, Value, append_batch, is_native},
+    bindings::{AppendOptions, CancelSafe, QueryDelivery, Value, append_batch, with_language},
 };
 use napi::bindgen_prelude::{BigInt, Env, Result};
 use napi_derive::napi;
@@ -48,8 +48,7 @@ pub fn connect(
     functions: Functions,
 ) -> Result<()> {
     let port = port.port();
-    let builder =
-        Client::builder().url(url).set("user_agent_lang", "node").map_err(|error| to_napi(&error))?;
+    let builder = with_language(Client::builder().url(url), "node");
     let mut builder = set_all(builder, &options, |builder, name, value| builder.set(name, value))?;
     if let Some(provider) = functions.token_provider {
         let asked = Callback::new(&port, provider);
@@ -92,12 +91,7 @@ impl NativeClient {
         arguments: String,
     ) -> Result<()> {
         let client = self.inner.clone();
-        let mut arguments = named(&arguments)?;
-        for (_, value) in arguments.iter_mut().filter(|(name, _)| name == "params") {
-            if let hstreamdb::bindings::Value::Text(text) = value {
-                *value = parameters_of(text)?.into();
-            }
-        }
+        let arguments = named(&arguments)?;
         let timeout = limits.and_then(Limits::timeout);
         let call = async move {
             match timeout {
@@ -117,12 +111,6 @@ impl NativeClient {
     #[napi(getter)]
     pub fn is_closed(&self) -> bool {
         self.inner.is_closed()
-    }
-
-    /// The resolved option `native`.
-    #[napi(getter)]
-    pub fn has_native_values(&self) -> bool {
-        is_native(&self.inner)
     }
 
     /// Sends every future event to `to`, as text.
@@ -264,7 +252,6 @@ impl NativeClient {
 
     /// Starts a query. With `stored`, it reads the stored records of streams.
     #[napi]
-    #[allow(clippy::too_many_arguments)]
     pub fn query(
         &self,
         env: &Env,
@@ -272,14 +259,13 @@ impl NativeClient {
         limits: Option<&Limits>,
         sql: String,
         parameters: String,
-        native: bool,
         stored: bool,
     ) -> Result<()> {
         let client = self.inner.clone();
         let port = self.port.clone();
         let parameters = parameters_of(&parameters)?;
         let start = async move { QueryDelivery::open(&client, &sql, &parameters, stored).await };
-        self.port.run(env, to, limits, start, move |query| NativeRows::new(query, native, port))
+        self.port.run(env, to, limits, start, move |query| NativeRows::new(query, port))
     }
 
     /// Runs a statement, and responds with its whole result.
@@ -291,13 +277,12 @@ impl NativeClient {
         limits: Option<&Limits>,
         sql: String,
         parameters: String,
-        native: bool,
     ) -> Result<()> {
         let client = self.inner.clone();
         let parameters = parameters_of(&parameters)?;
         let execute = async move {
             let result = QueryDelivery::execute(&client, &sql, &parameters).await?;
-            collect(&result, native).await
+            collect(&result).await
         };
         self.port.run(env, to, limits, execute, |result| result)
     }

@@ -165,12 +165,6 @@ impl NativeConsumer {
         self.inner.is_paused()
     }
 
-    /// Whether the consumer has an edition or a job queue.
-    #[napi(getter)]
-    pub fn nacks_by_default(&self) -> bool {
-        hstreamdb::bindings::handlers::nacks_by_default(&self.inner)
-    }
-
     #[napi]
     pub fn drain(&self, timeout_ms: f64) -> Result<()> {
         self.inner.drain(milliseconds("timeoutMs", timeout_ms)?);

@@ -12,40 +12,29 @@ use crate::errors::to_napi;
 
 /// JavaScript's `Number.MAX_SAFE_INTEGER`.
 const MAX_SAFE_INTEGER: u64 = (1 << 53) - 1;
-/// Its number of digits.
-const MAX_SAFE_DIGITS: usize = 16;
 
 /// Serialises the rows of a query.
-pub fn batches_text(batches: &[ReceivedBatch], native: bool) -> hstreamdb::Result<String> {
-    text_of(&rows_json(batches)?, || typed_rows_of(batches), native)
+pub fn batches_text(batches: &[ReceivedBatch]) -> hstreamdb::Result<String> {
+    Ok(text_of(&rows_json(batches)?, typed_rows_of(batches)?))
 }
 
 /// Serialises the payload of a record as a list of one row.
 #[napi]
-pub fn payload_row(payload: Buffer, is_hrecord: bool, native: bool) -> Result<String> {
+pub fn payload_row(payload: Buffer, is_hrecord: bool) -> Result<String> {
     let kind = if is_hrecord { PayloadKind::HRecord } else { PayloadKind::Raw };
-    let typed = || typed_payload(kind, &payload).map(|row| vec![row]);
-    let text = plain_json(kind, &payload).and_then(|row| text_of(&format!("[{row}]"), typed, native));
-    text.map_err(|error| to_napi(&error))
+    let plain = plain_json(kind, &payload).map_err(|error| to_napi(&error))?;
+    let typed = typed_payload(kind, &payload).map_err(|error| to_napi(&error))?;
+    Ok(text_of(&format!("[{plain}]"), vec![typed]))
 }
 
-fn text_of(
-    plain: &str,
-    typed: impl FnOnce() -> hstreamdb::Result<Vec<TypedRow>>,
-    native: bool,
-) -> hstreamdb::Result<String> {
-    let mut finder = Finder { native, path: Vec::new(), found: Vec::new() };
-    // Plain rows need a second pass only for a bigint.
-    if native || plain.split(|letter: char| !letter.is_ascii_digit()).any(|run| run.len() >= MAX_SAFE_DIGITS)
-    {
-        finder.visit(&SqlValue::Array(typed()?.into_iter().map(SqlValue::Object).collect()));
-    }
-    Ok(format!(r#"{{"rows":{plain},"replacements":{}}}"#, Json::from(finder.found)))
+fn text_of(plain: &str, typed: Vec<TypedRow>) -> String {
+    let mut finder = Finder { path: Vec::new(), found: Vec::new() };
+    finder.visit(&SqlValue::Array(typed.into_iter().map(SqlValue::Object).collect()));
+    format!(r#"{{"rows":{plain},"replacements":{}}}"#, Json::from(finder.found))
 }
 
 /// Collects `[path, kind, content]` for each value to replace.
 struct Finder {
-    native: bool,
     path: Vec<Json>,
     found: Vec<Json>,
 }
@@ -60,9 +49,7 @@ impl Finder {
                 return fields.iter().for_each(|(name, field)| self.enter(name.as_str().into(), field));
             }
             SqlValue::Integer(number) if !is_safe(*number) => ("bigint", number.to_string().into()),
-            SqlValue::Decimal(digits) if self.native => ("string", digits.as_str().into()),
-            SqlValue::Decimal(digits) if is_bigint(digits) => ("bigint", digits.as_str().into()),
-            _ if !self.native => return,
+            SqlValue::Decimal(digits) => ("string", digits.as_str().into()),
             SqlValue::Float(number) if !number.is_finite() => ("number", value.to_plain()),
             SqlValue::Bytes(_) => ("bytes", value.to_plain()),
             SqlValue::Timestamp(time) => ("date", time.timestamp_millis().into()),
@@ -79,11 +66,6 @@ impl Finder {
         self.visit(value);
         self.path.pop();
     }
-}
-
-/// Whether a plain row has this decimal as a 64-bit integer that a JavaScript number cannot hold.
-fn is_bigint(digits: &str) -> bool {
-    digits.parse().map_or_else(|_| digits.parse::<u64>().is_ok(), |number| !is_safe(number))
 }
 
 fn is_safe(number: i64) -> bool {

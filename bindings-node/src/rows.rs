@@ -24,7 +24,7 @@ pub struct StatementResult {
 }
 
 /// Reads a finite result to its end.
-pub async fn collect(result: &QueryDelivery, native: bool) -> hstreamdb::Result<StatementResult> {
+pub async fn collect(result: &QueryDelivery) -> hstreamdb::Result<StatementResult> {
     let query = result.query();
     let mut parts = Vec::new();
     loop {
@@ -32,7 +32,7 @@ pub async fn collect(result: &QueryDelivery, native: bool) -> hstreamdb::Result<
         if batches.is_empty() {
             break;
         }
-        parts.push(batches_text(&batches, native)?);
+        parts.push(batches_text(&batches)?);
     }
     Ok(StatementResult {
         parts,
@@ -45,14 +45,12 @@ pub async fn collect(result: &QueryDelivery, native: bool) -> hstreamdb::Result<
 #[napi]
 pub struct NativeRows {
     query: QueryDelivery,
-    /// Whether rows have native values instead of plain JSON.
-    native: bool,
     port: Port,
 }
 
 impl NativeRows {
-    pub fn new(query: QueryDelivery, native: bool, port: Port) -> Self {
-        NativeRows { query, native, port }
+    pub fn new(query: QueryDelivery, port: Port) -> Self {
+        NativeRows { query, port }
     }
 }
 
@@ -62,10 +60,9 @@ impl NativeRows {
     #[napi]
     pub fn next_batch(&self, env: &Env, to: f64, limits: Option<&Limits>) -> Result<()> {
         let query = self.query.clone();
-        let native = self.native;
         let next = async move {
             let Some(handed) = query.read().await else { return Ok(None) };
-            match handed.result().map_err(Clone::clone).and_then(|batches| batches_text(batches, native)) {
+            match handed.result().map_err(Clone::clone).and_then(batches_text) {
                 Ok(text) => Ok(Some((text, handed))),
                 Err(error) => {
                     handed.arrived();

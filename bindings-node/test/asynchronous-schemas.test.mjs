@@ -145,7 +145,7 @@ test('batches, iterators, readers and both kinds of handler have validated value
   const [{ id }] = await client.listShards('read')
   check((await (await client.polledReader('read', id, { codec, timeoutMs: HANG_MS })).read())[0])
   const consumerOf = async (name) => {
-    await client.createSubscription(name, 'read', { offset: 'earliest' })
+    await client.createSubscription(name, 'read')
     return client.consumer(name, { codec })
   }
   for await (const batch of await consumerOf('pulled')) {

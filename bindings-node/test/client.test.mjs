@@ -34,7 +34,7 @@ test('answers have the types that their declarations say', async () => {
   const created = await client.createStream('typed', { shardCount: 2 })
   assert.equal(typeof created.createdMs, 'number')
   assert.deepEqual({ ...created, createdMs: 0 }, {
-    name: 'typed', replicationFactor: 1, backlogDurationSecs: 86_400, shardCount: 2, createdMs: 0,
+    name: 'typed', replicationFactor: 1, backlogDurationSecs: 0, shardCount: 2, createdMs: 0,
   }) // prettier-ignore
   const [first, second] = await client.listShards('typed')
   assert.deepEqual([typeof first.id, first.start, second.end, first.active], ['bigint', 0n, (1n << 128n) - 1n, true])
@@ -110,7 +110,7 @@ test('sharing one signal among many calls and consumers emits no leak warning', 
 
 test('call results support JSON.stringify and structuredClone', async () => {
   await client.createStream('told')
-  await client.createSubscription('told', 'told', { offset: 'earliest' })
+  await client.createSubscription('told', 'told')
   const [shard] = await client.listShards('told')
   const texts = Object.entries(shard).map(([name, value]) => [name, name === 'active' ? value : String(value)])
   assert.deepEqual(JSON.parse(JSON.stringify([shard])), [Object.fromEntries(texts)])

@@ -63,12 +63,10 @@ test('integers, dates, decimals, UUIDs and bytes come back, and SQL knows their 
     logo: { $binary: { base64: 'AAE=', subType: '00' } },
   })
   const sql = `SELECT price * quantity AS total, "at" + INTERVAL '1' DAY AS due FROM orders`
-  assert.deepEqual(await client.select(sql, { native: true }).all(), [
-    { total: '36.30', due: new Date('2026-02-01T13:00:00Z') },
-  ])
+  assert.deepEqual(await client.select(sql).all(), [{ total: '36.30', due: new Date('2026-02-01T13:00:00Z') }])
 })
 
-test('labels give the values of native rows, also in unusual forms', async () => {
+test('labels give the values of rows, also in unusual forms', async () => {
   const labels = [
     ...['7', '-0', '+7', '007', '9007199254740993', 'x', 7].map(($numberLong) => ({ $numberLong })),
     ...['2.5', 'NaN', '-Infinity'].map(($numberDouble) => ({ $numberDouble })),
@@ -86,7 +84,7 @@ test('labels give the values of native rows, also in unusual forms', async () =>
   ]
   await queue('labels', [{ labels }])
   const [record] = await firstRecords('labels', 1, { codec: anything })
-  assert.deepEqual(record.value, record.row({ native: true }))
+  assert.deepEqual(record.value, record.row())
 })
 
 test('labels match the shared vectors', async () => {

@@ -23,7 +23,7 @@ after(async () => {
 /** A stream with a subscription of the same name, and these payloads, each with its number as key. */
 async function filled(name, payloads, options = {}) {
   await client.createStream(name, { shardCount: options.shardCount ?? 1 })
-  await client.createSubscription(name, name, { offset: 'earliest', ackTimeoutSecs: options.ackTimeoutSecs ?? 600 })
+  await client.createSubscription(name, name, { ackTimeoutSecs: options.ackTimeoutSecs ?? 600 })
   const producer = await client.producer(name, { batchMaxRecords: 1 })
   await producer.appendMany(
     payloads,

@@ -47,7 +47,7 @@ test('a failure listener replaces the log line, unless it throws', async (t) => 
     ['try 2', 2, 2],
   ])
   assert.equal(lines.length, 2)
-  assert.match(lines[0], /^error the handler .* 2 records from \S+ \(attempt 2\): Error: try 2/)
+  assert.match(lines[0], /^error the handler .* 2 records from \S+ \(attempt 1, try 2\): Error: try 2/)
   assert.match(lines[1], /^error a failure listener .*from the listener/)
 })
 
@@ -81,16 +81,16 @@ test('a handler that follows its signal is not reported', async (t) => {
 })
 
 test("the core's lines reach the logger from its level up", async (t) => {
-  await queue('unexpected', ['raw'])
-  for (const level of ['error', 'debug']) {
+  for (const level of ['warn', 'debug']) {
+    await client.createStream(level)
     const lines = logged(t, { level })
     const own = await connect(server.url)
-    const consumer = await own.consumer('unexpected')
-    const run = consumer.runRecords(() => undefined, { expect: 'hrecord' })
-    await until(() => lines.some((line) => /^error .*hrecord was expected/.test(line)))
-    await Promise.all([own.close(), run])
+    // The stream exists with another retention.
+    await own.createStream(level, { backlogDurationSecs: 60 })
+    await until(() => lines.some((line) => /^warn .*instead of 60/.test(line)))
+    await own.close()
     assert.equal(
-      lines.some((line) => !line.startsWith('error')),
+      lines.some((line) => !line.startsWith('warn')),
       level === 'debug',
       lines.join('\n'),
     )
@@ -100,24 +100,22 @@ test("the core's lines reach the logger from its level up", async (t) => {
 })
 
 test("a worker's lines go to the logger of the main thread, and survive its exception", async () => {
-  await queue('threads', ['raw'])
+  await client.createStream('threads')
   const worker = `require(${JSON.stringify(entry)}).connect(${JSON.stringify(server.url)}).then(async (client) => {
-    await (await client.consumer('threads')).runRecords(() => undefined, { expect: 'hrecord', onError: 'skip' })
+    setInterval(() => undefined, 1000)
+    await client.createStream('threads', { backlogDurationSecs: 60 })
   })`
   const { code, output } = await runScript(
     server.url,
-    `const error = () => {
+    `const warn = () => {
       void worker.terminate()
       throw new Error('the disk is full')
     }
-    setLogger({ ...console, error })
+    setLogger({ ...console, warn })
     const worker = new (require('node:worker_threads').Worker)(${JSON.stringify(worker)}, { eval: true })`,
   )
   assert.equal(code, 0, output)
-  assert.match(
-    output,
-    /^hstreamdb error: .*hrecord was expected.*\nhstreamdb error: the logger failed: Error: the disk/,
-  )
+  assert.match(output, /^hstreamdb warn: .*instead of 60.*\nhstreamdb error: the logger failed: Error: the disk/)
 })
 
 test('pause takes effect before the next record, the next retry, and a call that is already queued', async (t) => {

@@ -9,7 +9,7 @@ import { z as z3 } from 'zod/v3'
 import { conversionsOf } from '../dist/codec.js'
 import { Decimal, SqlDate, SqlInterval, SqlTime, strictCodec } from '../dist/index.js'
 import { promiseOf } from '../dist/validations.js'
-import { client, firstRecords, queue } from './queue.mjs'
+import { WITH_LABELS, client, firstRecords, queue } from './queue.mjs'
 import { seeded } from './random.mjs'
 
 const SCHEMAS = process.env.HSTREAM_TEST_ALL ? 500 : 75
@@ -181,7 +181,7 @@ for (const [index, [name, lib]] of Object.entries(LIBRARIES).entries()) {
       await Promise.all(Array.from({ length: VALUES }, value).map(append))
     }
     assert.ok(refused > SCHEMAS / 8 && accepted.size > 3 * refused, `${accepted.size} accepted, ${refused} refused`)
-    for (const record of await firstRecords(stream, accepted.size)) {
+    for (const record of await firstRecords(stream, accepted.size, { codec: WITH_LABELS })) {
       const [schema, given] = accepted.get(String(record.id))
       assert.deepEqual(await promiseOf(conversionsOf(schema).decode(record)), given)
     }

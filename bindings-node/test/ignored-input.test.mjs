@@ -48,8 +48,7 @@ test('an unknown option gets one warning, and the call goes on', async () => {
     producer.toWritable({ keys: () => 'k' })
     await producer.close({ timeout: 1 })
     const consumer = await client.consumer('unknown')
-    const [record] = await consumer.nextBatch({ max: 1 })
-    record.row({ nativ: true })
+    await consumer.nextBatch({ max: 1 })
     await consumer.stop({ signal: new AbortController().signal })
     await client.select('SELECT 1', [], { limit: 1, other: undefined }).all()
     testRecord('a', { keys: 'k' })
@@ -62,7 +61,6 @@ test('an unknown option gets one warning, and the call goes on', async () => {
       'toWritable keys',
       'close timeout',
       'nextBatch max',
-      'row nativ',
       'stop signal',
       'select limit',
       'testRecord keys',
@@ -80,20 +78,14 @@ test('every form of append names the option that was meant', async () => {
   assert.match((await warningsOf(() => producer.appendMany(['a'], null, options))).join(), message)
 })
 
-test('bytes that become a long list get a warning with their field', async () => {
-  await queue('listed')
-  const warnings = await warningsOf(() => client.append('listed', { id: Buffer.of(1), photo: Buffer.alloc(1024) }))
-  assert.match(warnings.join(), /^field "photo" has bytes.*native: true/)
-})
-
 test('an option among the parameters of a query gets a warning', async () => {
   const warnings = await warningsOf(async () => {
-    await client.select('SELECT 1', { nativ: true }).all()
-    await client.select('SELECT $a', { a: 1, spare: 2, native: true }).all()
+    await client.select('SELECT 1', { timeout: 1 }).all()
+    await client.select('SELECT $a', { a: 1, spare: 2, timeoutMs: 1 }).all()
   })
   assert.deepEqual(
     warnings.map((message) => /unused parameter "(\w+)"/.exec(message)[1]),
-    ['nativ', 'native'],
+    ['timeout', 'timeoutMs'],
   )
 })
 

@@ -50,7 +50,7 @@ async function ownQueue(t, payloads, options) {
   const own = await connect(server.url)
   t.after(() => own.close().finally(() => server.stop()))
   await own.createStream('jobs')
-  await own.createSubscription('jobs', 'jobs', { offset: 'earliest', ...options })
+  await own.createSubscription('jobs', 'jobs', options)
   await own.appendMany('jobs', payloads)
   return { server, own }
 }

@@ -22,7 +22,7 @@ const script = (body) => runScript(server.url, body)
 test('close is idempotent and later calls fail with a closed error', async () => {
   const client = await connect(server.url)
   await client.createStream('closing')
-  await client.createSubscription('closing', 'closing', { offset: 'earliest' })
+  await client.createSubscription('closing', 'closing')
   const producer = await client.producer('closing')
   const consumer = await client.consumer('closing')
   const waiting = consumer.nextBatch()
@@ -173,7 +173,7 @@ test('successive worker threads can load the package if the main thread never do
 test('the records of a consumer whose worker thread is terminated go to others at once', async () => {
   const client = await connect(server.url)
   await client.createStream('terminated')
-  await client.createSubscription('terminated', 'terminated', { offset: 'earliest', ackTimeoutSecs: 600 })
+  await client.createSubscription('terminated', 'terminated', { ackTimeoutSecs: 600 })
   const producer = await client.producer('terminated', { batchMaxAgeMs: 1 })
   await producer.append('x')
   const source = `const { parentPort, workerData } = require('node:worker_threads');
@@ -203,7 +203,7 @@ test('a batch that is kept does not keep its consumer attached', async () => {
     const collect = require('node:vm').runInNewContext('gc')
     const client = await connect(url)
     await client.createStream('kept')
-    await client.createSubscription('kept', 'kept', { offset: 'earliest' })
+    await client.createSubscription('kept', 'kept')
     const producer = await client.producer('kept')
     await producer.append('x')
     const first = async () => (await client.consumer('kept')).nextBatch()

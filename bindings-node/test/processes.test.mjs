@@ -131,7 +131,7 @@ test('no rejection goes unhandled when the application handles its own', async (
 
 test('unref lets a process exit with pending calls', async () => {
   await client.createStream('waiting')
-  await client.createSubscription('waiting', 'waiting', { offset: 'earliest' })
+  await client.createSubscription('waiting', 'waiting')
   const left = await runScript(
     server.url,
     `const client = (await connect(url)).unref()

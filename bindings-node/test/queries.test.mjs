@@ -1,4 +1,4 @@
-// Tests the values, warnings and lifetime of `query`. The conformance scenarios cover plain rows.
+// Tests the values, warnings and lifetime of `query`. The conformance scenarios cover ordinary rows.
 import assert from 'node:assert/strict'
 import { getEventListeners, once } from 'node:events'
 import { after, before, test } from 'node:test'
@@ -20,7 +20,7 @@ after(async () => {
   await server?.stop()
 })
 
-const echo = async (value, native) => (await client.query('SELECT $1 AS v', [value], { native }).all())[0].v
+const echo = async (value) => (await client.query('SELECT $1 AS v', [value]).all())[0].v
 
 /** A stream cannot be deleted while a query reads it. */
 async function deleteOnceUnused(stream) {
@@ -33,42 +33,39 @@ async function deleteOnceUnused(stream) {
   }
 }
 
-test('values come back native or plain', async () => {
+test('values come back with their types', async () => {
   const time = new Date('2026-01-02T03:04:05.060Z')
-  for (const [value, plain, native = value] of [
-    [null, null],
-    [true, true],
-    [0.1, 0.1],
-    [1e300, 1e300],
-    ["it's", "it's"],
-    [7n, 7, 7],
-    [-(2n ** 63n), -(2n ** 63n)],
-    [2n ** 64n - 1n, 2n ** 64n - 1n, String(2n ** 64n - 1n)],
-    [2n ** 80n, String(2n ** 80n), String(2n ** 80n)],
-    [new Decimal('1.50'), 1.5, '1.50'],
-    [new Decimal('9'.repeat(38)), '9'.repeat(38), '9'.repeat(38)],
-    [new SqlDate('2026-01-02'), '2026-01-02', new Date('2026-01-02')],
-    [{ $time: '13:00:00' }, '13:00:00', '13:00:00'],
-    [time, time.toISOString()],
-    [Buffer.from([0, 255]), 'AP8='],
-    [new Set([time]), [time.toISOString()], [time]],
-    [new Map([['$ref', [2n ** 60n]]]), { $ref: [2n ** 60n] }, { $ref: [2n ** 60n] }],
+  for (const [value, expected = value] of [
+    [null],
+    [true],
+    [0.1],
+    [1e300],
+    ["it's"],
+    [7n, 7],
+    [-(2n ** 63n)],
+    [2n ** 64n - 1n, String(2n ** 64n - 1n)],
+    [2n ** 80n, String(2n ** 80n)],
+    [new Decimal('1.50'), '1.50'],
+    [new Decimal('9'.repeat(38)), '9'.repeat(38)],
+    [new SqlDate('2026-01-02'), new Date('2026-01-02')],
+    [{ $time: '13:00:00' }, '13:00:00'],
+    [time],
+    [Buffer.from([0, 255])],
+    [new Set([time]), [time]],
+    [new Map([['$ref', [2n ** 60n]]]), { $ref: [2n ** 60n] }],
   ]) {
-    assert.deepEqual(await echo(value, false), plain)
-    assert.deepEqual(await echo(value, true), native)
+    assert.deepEqual(await echo(value), expected)
   }
   const sql = "SELECT CAST('12.5' AS DECIMAL(10, 2)) AS price, DATE '2026-01-02' AS day"
-  const [row] = await client.query(sql, { native: true }).all()
+  const [row] = await client.query(sql).all()
   assert.deepEqual(Object.entries(row), Object.entries({ price: '12.50', day: new Date('2026-01-02') }))
 })
 
-test('the rows of RETURNING can have native values', async () => {
-  await client.executeQuery('CREATE TABLE returned (id BIGINT PRIMARY KEY, price DECIMAL(5,2), at TIMESTAMPTZ)')
+test('the rows of RETURNING keep their types', async () => {
+  await client.execute('CREATE TABLE returned (id BIGINT PRIMARY KEY, price DECIMAL(5,2), at TIMESTAMPTZ)')
   const row = { id: 9007199254740993n, price: '12.50', at: new Date(5) }
-  const options = { params: row, native: true }
-  assert.deepEqual(await client.executeQuery('INSERT INTO returned VALUES ($id, $price, $at) RETURNING *', options), [
-    row,
-  ])
+  const { rows } = await client.execute('INSERT INTO returned VALUES ($id, $price, $at) RETURNING *', row)
+  assert.deepEqual(rows, [row])
 })
 
 test('an error names the parameter', async () => {
@@ -92,16 +89,17 @@ test('an error names the parameter', async () => {
 
 test('a second argument is the options unless the statement uses its names', async () => {
   assert.deepEqual(await client.query('SELECT $native AS v', { native: 'x' }).all(), [{ v: 'x' }])
+  assert.deepEqual(await client.query('SELECT $codec AS v', { codec: 'x' }).all(), [{ v: 'x' }])
   await assert.rejects(client.query('SELECT 1', { signal: AbortSignal.abort() }), { name: 'CancelledError' })
 })
 
 test('a result record has native values', async () => {
   await client.createStream('days')
-  await client.executeQuery("INSERT INTO days (day, n) VALUES (DATE '2026-01-02', 9007199254740993);")
+  await client.execute("INSERT INTO days (day, n) VALUES (DATE '2026-01-02', 9007199254740993);")
   await client.append('days', 'not JSON')
   const records = []
   for await (const batch of await client.streamReader('days', { until: 'latest' })) records.push(...batch)
-  assert.deepEqual(records[0].row({ native: true }), { day: new Date('2026-01-02'), n: 9007199254740993n })
+  assert.deepEqual(records[0].row(), { day: new Date('2026-01-02'), n: 9007199254740993n })
   assert.throws(() => records[1].row(), { name: 'CodecError' })
 })
 
@@ -115,7 +113,7 @@ test('a waiting read reports dropped rows once', async () => {
   await rows.close()
   assert.equal(await reading, null)
 
-  await client.executeQuery('CREATE VIEW zero AS SELECT SUM(n) AS n FROM dropped;')
+  await client.execute('CREATE VIEW zero AS SELECT SUM(n) AS n FROM dropped;')
   await client.append('dropped', { n: 0 })
   const seen = []
   const onWarning = (warning) => seen.push(warning.rows)

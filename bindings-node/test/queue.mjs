@@ -22,7 +22,7 @@ export async function queue(name, payloads = [], options = {}) {
   await client.createStream(name)
   await client.createStream(`${name}-dead`)
   const deadLetters = { deadLetterStream: `${name}-dead`, maxDeliveries: 10 }
-  await client.createSubscription(name, name, { offset: 'earliest', ...deadLetters, ...options })
+  await client.createSubscription(name, name, { ...deadLetters, ...options })
   if (payloads.length > 0) await client.appendMany(name, payloads)
 }
 
@@ -46,6 +46,9 @@ export async function rejected(name, count) {
   const records = await firstRecords(`${name}-dead`, count)
   return records.map(({ payload, attributes }) => [String(payload), new Map(attributes).get('dead-letter-reason')])
 }
+
+/** A reader's codec. With any codec, `json` returns the stored form of a record. */
+export const WITH_LABELS = { encode: (value) => value, decode: (value) => value }
 
 let valueStreams = 0
 

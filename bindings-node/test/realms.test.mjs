@@ -96,7 +96,7 @@ test('bytes, times, objects and ids of both contexts are accepted', async () => 
 test('ids from another copy of the package are accepted', async () => {
   const { RecordId } = context().hstreamdb
   await client.createStream('copies')
-  await client.createSubscription('copies', 'copies', { offset: 'earliest' })
+  await client.createSubscription('copies', 'copies')
   const producer = await client.producer('copies')
   const id = RecordId.parse(String(await producer.append('x')))
   const consumer = await client.consumer('copies')

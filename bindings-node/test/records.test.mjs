@@ -27,7 +27,7 @@ async function streamAndSubscription(shardCount = 1) {
   const stream = fresh('stream')
   const subscription = fresh('subscription')
   await client.createStream(stream, { shardCount })
-  await client.createSubscription(subscription, stream, { offset: 'earliest' })
+  await client.createSubscription(subscription, stream)
   return { stream, subscription }
 }
 

@@ -8,7 +8,7 @@ import * as yup from 'yup'
 import { z } from 'zod'
 import { z as z3 } from 'zod/v3'
 
-import { Decimal, lenientCodec, storeDefaults, strictCodec } from '../dist/index.js'
+import { lenientCodec, storeDefaults, strictCodec } from '../dist/index.js'
 import { readBack } from './queue.mjs'
 
 /** Returns a function that asserts the warnings since its last call. */
@@ -90,13 +90,4 @@ test('a union warns once if it has to guess', async (t) => {
   warned()
   await read({ id: 1, type: 'Cancelled' }, created)
   warned(/another class/)
-})
-
-test('without a codec, the first Decimal causes a warning', async (t) => {
-  const warned = warningsOf(t)
-  const price = new Decimal('2.50')
-  await readBack({ price }, z.any())
-  warned()
-  assert.deepEqual((await readBack({ price, tip: price })).value, { price: '2.50', tip: '2.50' })
-  warned(/field "price" has a Decimal/)
 })

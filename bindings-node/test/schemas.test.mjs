@@ -9,7 +9,7 @@ import * as mini from 'zod/mini'
 import { z as z3 } from 'zod/v3'
 
 import { Decimal, SqlDate, SqlInterval, SqlTime, strictCodec } from '../dist/index.js'
-import { client, firstRecords, queue, readBack } from './queue.mjs'
+import { WITH_LABELS, client, firstRecords, queue, readBack } from './queue.mjs'
 
 const cents = (lib) =>
   lib.codec(lib.int(), lib.number(), { decode: (n) => n / 100, encode: (n) => Math.round(n * 100) })
@@ -193,9 +193,8 @@ test('values of other languages are appended again without loss', async () => {
   for (const codec of [foreign(z, z.date()), foreign(z, z.coerce.date()), foreign(z3, z3.date())]) {
     const { value } = await readBack(FOREIGN, null, codec)
     assert.deepEqual((await readBack(value, codec)).json(), FOREIGN)
-    const plain = { ...FOREIGN, day: '2026-01-31', at: FINE, price: '12.50' }
-    assert.deepEqual((await readBack(value, null)).json(), plain)
-    assert.deepEqual((await readBack({ at: value.at }, null)).json(), { at: FINE })
+    assert.deepEqual((await readBack(value, null, WITH_LABELS)).json(), FOREIGN)
+    assert.deepEqual((await readBack({ at: value.at }, null, WITH_LABELS)).json(), { at: FOREIGN.at })
     value.at.setUTCMilliseconds(0)
     assert.deepEqual((await readBack(value, codec)).json().at, { $timestamp: '2026-01-31T13:00:00Z' })
   }
@@ -221,13 +220,7 @@ test('every value that a client returns finds its record as a parameter', async 
   const [record] = await firstRecords('found', 1, { codec })
   await queue('copied', [record.value])
   const select = async (options) => (await client.select('SELECT * FROM found', options).all())[0]
-  const rows = [
-    record.value,
-    record.json(),
-    record.row({ native: true }),
-    await select({ codec }),
-    await select({ native: true }),
-  ]
+  const rows = [record.value, record.json(), record.row(), await select({ codec }), await select()]
   const finds = async (stream, name, value) => {
     const found = await client.select(`SELECT 1 AS one FROM ${stream} WHERE "${name}" = $1`, [value]).all()
     assert.equal(found.length, 1, `${name} of ${stream} as ${JSON.stringify(String(value))}`)
@@ -383,7 +376,7 @@ test('the integers of a row are appended as integers', async () => {
   const json = { id: big, list: [big], inner: { id: big } }
   await queue('integers', [json])
   const [[record], [row]] = [await firstRecords('integers', 1), await client.select('SELECT * FROM integers').all()]
-  for (const given of [row, record.row()]) assert.deepEqual((await readBack(given, null, null)).json(), json)
+  for (const given of [row, record.row()]) assert.deepEqual((await readBack(given, null, WITH_LABELS)).json(), json)
   assert.deepEqual((await readBack(JSON.parse(JSON.stringify(row)), null, null)).json().list, [big.$numberLong])
 })
 
@@ -414,6 +407,6 @@ test('messages name the field or the misplaced argument', async () => {
   await assert.rejects(readBack({ a: [{ b: 'x' }] }, z.object({ a: z.array(z.object({ b: z.int() })) })), /"a\[0\]\.b"/)
   await assert.rejects(readBack({ a: new Set([1, 'x']) }, v.object({ a: v.set(v.number()) })), /field "a\[1\]"/)
   await assert.rejects(client.appendMany('any', [{}], { codec: z.object({}) }), /options follow the keys/)
-  await assert.rejects(client.executeQuery('SHOW STREAMS', { codec: z.object({}) }), /no option "codec"/)
+  await assert.rejects(client.listStreams({ codec: z.object({}) }), /no option "codec"/)
   await assert.rejects(client.select('SELECT 1 AS a').all({ signal: AbortSignal.abort() }), { name: 'CancelledError' })
 })

@@ -62,7 +62,7 @@ test('a pipeline copies one stream to another, and holds its source back', async
 
 test('a failed append fails the pipeline, and a failed pipeline stops its consumer', async () => {
   await client.createStream('broken')
-  await client.createSubscription('broken', 'broken', { offset: 'earliest' })
+  await client.createSubscription('broken', 'broken')
   const producer = await client.producer('broken')
   const large = Readable.from(['x', 'x'.repeat(2 << 20), 'y'])
   await assert.rejects(pipeline(large, producer.toWritable()), { name: 'InvalidArgumentError' })

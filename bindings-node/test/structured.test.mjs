@@ -70,10 +70,13 @@ test('objects are stored with the bytes that the core makes of their JSON, and c
     typeof value !== 'object' || value === null || Array.isArray(value)
       ? value
       : Object.fromEntries(Object.entries(value).sort(byUtf8))
+  // No sample has a string that looks like a time.
+  const revive = (name, value) =>
+    typeof value === 'string' && /^\d{4}-.*Z$/.test(value) ? new Date(value) : sorted(name, value)
   assert.equal(direct.length, objects.length)
   objects.forEach((object, index) => {
     assert.deepEqual(direct[index].payload, viaText[index].payload)
-    const expected = JSON.parse(JSON.stringify(object), sorted)
+    const expected = JSON.parse(JSON.stringify(object), revive)
     assert.deepEqual(direct[index].json(), expected)
     assert.equal(JSON.stringify(direct[index].json()), JSON.stringify(expected), 'the order of the fields')
   })

@@ -123,7 +123,6 @@ test('failed appends, invalid records and each failed attempt have an error stat
 test('a span is named after the stream, and has an error status if its handler rejects the record', async (t) => {
   await queue('refusing', ['bad', 'good'])
   await untraced.createSubscription('worker', 'refusing', {
-    offset: 'earliest',
     deadLetterStream: 'refusing-dead',
     maxDeliveries: 5,
   })

@@ -30,6 +30,7 @@ interface Ride {
 export async function usage(): Promise<void> {
   await using client = await connect('hstream://localhost', { requestTimeoutMs: 1000, signal: AbortSignal.timeout(1) })
   await client.createStream('s', { shardCount: 2 })
+  await connect('hstream://localhost', { edition: 2028 })
   // A value that may be undefined, such as an environment variable.
   const shardCount: number | undefined = undefined
   await client.createStream('s', { shardCount, timeoutMs: undefined })
@@ -53,7 +54,7 @@ export async function usage(): Promise<void> {
   }
   for await (const batch of await client.shardReader('s', shard, { from: id })) use(...batch.records)
   for await (const row of await client.query('SELECT a FROM s', { timeoutMs: 1000 })) use(row['a'])
-  for await (const row of client.query('SELECT a FROM s WHERE a > $1', [1n], { native: true })) use(row['a'])
+  for await (const row of client.query('SELECT a FROM s WHERE a > $1', [1n])) use(row['a'])
   use((await client.query('SELECT $day AS day', { day: new Date() }).all()).length)
   use((await client.query('SELECT 1', { onWarning: ({ rows }) => use(rows + 1) })).columns.join())
   await client.trimShard('s', shard, id)
@@ -197,7 +198,7 @@ export async function statements(client: HStreamClient): Promise<void> {
   use(rows[0]?.km.toFixed(), rowCount?.toFixed(), (await client.execute<Ride>('SELECT 1 AS km')).rows[0]?.km.toFixed())
   // @ts-expect-error without a type, a column is unknown
   use((await client.execute('SELECT 1 AS km')).rows[0]?.km.toFixed())
-  use((await client.executeQuery('DELETE FROM t RETURNING km', [], { codec }))[0]?.km.toFixed())
+  use((await client.execute('DELETE FROM t RETURNING km', [], { codec })).rows[0]?.km.toFixed())
   for await (const { value } of (await client.streamReader('s', { codec })).records()) use(value.km.toFixed())
 }
 

@@ -42,29 +42,21 @@ test('maps, sets, typed arrays and errors are stored with their content', async 
       { a: [1], b: [1] },
     ],
     [Float32Array.of(0.5, 2), [0.5, 2]],
-    [Uint8Array.of(255), [255]],
+    [Uint8Array.of(255), Buffer.of(255)],
     [error, { name: 'RangeError', message: 'too large', stack: error.stack, cause: 'limit', code: 7 }],
     [99.40044598122083, 99.40044598122083],
     [5n, 5],
-    [BigInt64Array.of(-(2n ** 63n)), [{ $numberLong: '-9223372036854775808' }]],
-    [2n ** 64n, { $numberDecimal: '18446744073709551616' }],
-    [Uint8Array.of(0, 1).buffer, { $binary: { base64: 'AAE=', subType: '00' } }],
-    [new SqlDate('2026-01-31'), { $date: '2026-01-31' }],
-    [new Decimal('1.50'), '1.50'],
+    [BigInt64Array.of(-(2n ** 63n)), [-(2n ** 63n)]],
+    [2n ** 64n, new Decimal('18446744073709551616')],
+    [Uint8Array.of(0, 1).buffer, Buffer.of(0, 1)],
+    [new SqlDate('2026-01-31'), new Date('2026-01-31')],
+    ...[new Decimal('1.50'), new Date(0), Buffer.of(1)].map((value) => [value, value]),
   ]
   // JSON.stringify is right about these.
   class Point {
     x = 1
   }
-  const usual = [
-    new Date(0),
-    new URL('http://a/'),
-    Buffer.of(1),
-    new Point(),
-    { a: undefined, f() {} },
-    [undefined],
-    '\\ud😀',
-  ]
+  const usual = [new URL('http://a/'), new Point(), { a: undefined, f() {} }, [undefined], '\\ud😀']
   cases.push(...usual.map((value) => [value, JSON.parse(JSON.stringify(value))]))
   await producer.appendMany(cases.map(([value]) => ({ value })))
   const stored = (await recordsOf('converted')).map((record) => record.json().value)

@@ -13,7 +13,6 @@ import { BatchRecord, recordsOf, type ReceivedRecord } from './record.js'
 export interface Source {
   acker?: Acker | undefined
   decode?: Decoder | undefined
-  isNative?: boolean | undefined
 }
 
 /** An iterable batch of records. With batch limits, they can be from several appends and shards. */
@@ -100,11 +99,10 @@ export class ReceivedBatch<T = unknown> implements Iterable<ReceivedRecord<T>> {
   #decode(): ReceivedRecord<T>[] {
     const { objects, deliveryCount, delivery, publishTimeMs, publishTimesMs, error } = this.#native
     if (error !== undefined) throw fromJson(error)
-    const { acker, decode, isNative = false } = this.#source
+    const { acker, decode } = this.#source
     return recordsOf(this.#native, {
       // A codec reads the labels itself.
-      objects: objects && new BatchObjects(objects, isNative && decode === undefined),
-      isNative,
+      objects: objects && new BatchObjects(objects, decode === undefined),
       acker,
       decode,
       deliveryCount,

@@ -2,7 +2,6 @@
 /** Management calls. */
 import { Emitter, type ClientEvents } from './events.js'
 import type { Offset, PolledReaderOptions, StreamOptions, SubscriptionOptions } from './options.js'
-import type { QueryParameters } from './parameters.js'
 import type { RecordId } from './record-id.js'
 import type {
   ClusterDescription,
@@ -56,15 +55,12 @@ export abstract class Calls extends Emitter<ClientEvents> {
   /** Runs a call from the core's table. `scope` names the additional options in `last`. @internal */
   protected abstract call<T>(name: string, placed: object, last: object | undefined, scope?: string): Promise<T>
 
-  /** Like `call`, for rows with type labels. @internal */
-  protected abstract callForRows(name: string, placed: object, last: object | undefined): Promise<Row[]>
-
   /**
-   * Creates a stream and returns it.
+   * Creates a stream unless it exists, and returns it.
    *
-   * Rejects with `AlreadyExistsError`; `FailedPreconditionError` if the stream may exist and has another number of
-   * shards; `InvalidArgumentError` if the server rejects the name or an option; `UnimplementedError` if the server does
-   * not support one of the options; `OutcomeUnknownError`.
+   * Rejects with `AlreadyExistsError` only if `ifNotExists` is false; `FailedPreconditionError` if the stream exists
+   * with another number of shards; `InvalidArgumentError` if the server rejects the name or an option;
+   * `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`.
    */
   createStream(name: string, options?: StreamOptions & CallOptions): Promise<StreamInfo> {
     return this.call('create_stream', { name }, options, 'stream')
@@ -383,8 +379,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * returns it.
    *
    * Rejects with `NotFoundError` also if the queue has no such job, or for the id of a duplicate;
-   * `FailedPreconditionError` if a node runs a release before 0.9, or at a limit of the cancellations or the search;
-   * `UnimplementedError`; `OutcomeUnknownError`.
+   * `FailedPreconditionError` at a limit of the cancellations or the search; `UnimplementedError`;
+   * `OutcomeUnknownError`.
    */
   cancelJob(
     queue: string,
@@ -399,8 +395,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * redrive skips it.
    *
    * Rejects with `NotFoundError` also if the job is neither in a back-off nor dead; `FailedPreconditionError` if its
-   * dead letter has been retried before, or a node runs a release before 0.9; `UnimplementedError`;
-   * `OutcomeUnknownError`.
+   * dead letter has been retried before; `UnimplementedError`; `OutcomeUnknownError`.
    */
   retryJob(queue: string, id: RecordId | string, options?: CallOptions): Promise<RecordId> {
     return this.call('retry_job', { queue, id }, options)
@@ -559,7 +554,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW
    * … AS SELECT …`. Prefer `execute`, unless you need to choose the query's name or a
    * `namespace`, which is a prefix for the names in the statement. The query runs until it is
-   * terminated. It processes new records, or all records with an edition or `WITH (START = EARLIEST)`.
+   * terminated. It includes the stored records, unless it has `WITH (START = LATEST)`.
    *
    * Rejects with `AlreadyExistsError`; `InvalidArgumentError` if the server rejects the name or the statement;
    * `UnimplementedError`; `OutcomeUnknownError`.
@@ -627,25 +622,6 @@ export abstract class Calls extends Emitter<ClientEvents> {
   }
 
   /**
-   * Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
-   * and times have type labels such as `{"$numberLong": "22"}`. Prefer `execute`, which
-   * returns plain values and the outcome of a change. `params` has the values for the placeholders of an
-   * `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with
-   * `WITH (WAIT = TRUE)` returns one row with its `rowCount`. With `RETURNING`, it returns the changed rows.
-   *
-   * With an edition or `native: true`, the rows have numbers, `Date` and other native values instead of labels.
-   *
-   * Rejects with `InvalidArgumentError` if the server rejects the statement; `NotFoundError`; `AlreadyExistsError`;
-   * `InternalError` if execution fails; `UnimplementedError`; `OutcomeUnknownError`.
-   */
-  executeQuery(
-    sql: string,
-    options?: { params?: QueryParameters | undefined; native?: boolean | undefined } & CallOptions,
-  ): Promise<Row[]> {
-    return this.callForRows('execute_query', { sql }, options)
-  }
-
-  /**
    * Returns the name that a `SELECT` reads from, without checking that it is a view. Returns no value
    * if this client version does not know the kind of statement.
    *
@@ -682,23 +658,6 @@ export abstract class Calls extends Emitter<ClientEvents> {
    */
   deleteView(view: string, options?: { ignoreMissing?: boolean | undefined } & CallOptions): Promise<void> {
     return this.call('delete_view', { view }, options)
-  }
-
-  /**
-   * Runs a `SELECT` on a view and returns one row for each matching group, with type labels. Prefer
-   * `execute`, which returns plain values and results of any size. Use this call if you need the
-   * labels, or `namespace`, which is a prefix for the names in the statement.
-   *
-   * With an edition or `native: true`, the rows have numbers, `Date` and other native values instead of labels.
-   *
-   * Rejects with `InvalidArgumentError` if the statement is not a `SELECT`; `NotFoundError` if it does not name a view;
-   * `InternalError` if execution fails; `UnimplementedError`.
-   */
-  executeViewQuery(
-    sql: string,
-    options?: { namespace?: string | undefined; native?: boolean | undefined } & CallOptions,
-  ): Promise<Row[]> {
-    return this.callForRows('execute_view_query', { sql }, options)
   }
 
   /**

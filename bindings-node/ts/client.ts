@@ -8,9 +8,8 @@ import { conversionsOf, type CodecOption } from './codec.js'
 import { Consumer } from './consumer.js'
 import { native } from './errors.js'
 import { eventOf, type ClientEvents } from './events.js'
-import { decodeResult, execute, type StatementResult } from './execute.js'
+import { execute, type StatementResult } from './execute.js'
 import { callingHandler } from './handler-call.js'
-import { nativeRowOf } from './labels.js'
 import type { Appended, InvalidRecord, NativeBatch, NativeClient, NativeReader, ReadTarget } from './native.js'
 import type { ConsumerOptions, PolledReaderOptions, ProducerOptions, ReaderOptions } from './options.js'
 import {
@@ -24,14 +23,13 @@ import {
   type Ready,
 } from './outbox.js'
 import { type Outcome, idOf, outcomesOf, storedIds } from './outcome.js'
-import { parametersText, type QueryParameters } from './parameters.js'
+import type { QueryParameters } from './parameters.js'
 import { afterwards, ask, listen, type KeepAlive } from './port.js'
 import { Producer } from './producer.js'
 import { KeyReader, PolledReader, Reader, ShardReader, StreamReader } from './reader.js'
 import type { RecordId } from './record-id.js'
-import type { ReceivedRecord, ValueOptions } from './record.js'
+import type { ReceivedRecord } from './record.js'
 import type { Node, Row } from './resources.js'
-import type { RowOptions } from './row-values.js'
 import { Rows, type PendingRows } from './rows.js'
 import { statementOf, type QueryOptions } from './statement.js'
 import type { Tracing } from './tracing.js'
@@ -62,7 +60,6 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   #keepAlive: KeepAlive
   #tracing: Tracing | undefined
   #stopServing: () => void
-  #hasNativeValues: boolean
   #isHeard = false
   #directAppends: DirectAppends
 
@@ -74,7 +71,6 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   ) {
     super()
     this.#native = inner
-    this.#hasNativeValues = inner.hasNativeValues
     this.#keepAlive = keepAlive
     this.#tracing = tracing
     this.#directAppends = new DirectAppends(keepAlive)
@@ -121,9 +117,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   ): Promise<RecordId> {
     if (typeof options === 'string' && options !== '') checkOptions(options)
     const { key, attributes, codec, idempotencyKey, deliverAt, delayMs, ...rest } = options
-    const records = [
-      readyWith(conversionsOf(codec)?.encode, this.#hasNativeValues)(payload as Payload, key, attributes),
-    ]
+    const records = [readyWith(conversionsOf(codec)?.encode)(payload as Payload, key, attributes)]
     addAnnotations(records[0]!, { idempotencyKey, deliverAt, delayMs })
     return await this.#send(stream, records, false, rest, (outcomes) => idOf(outcomes[0]!))
   }
@@ -157,12 +151,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     options: BulkOptions & CodecOption<unknown> = {},
   ): Promise<RecordId[]> {
     const { attributes, codec, idempotencyKeys, deliverAt, delayMs, ...rest } = options
-    const records = readyMany(
-      payloads as Iterable<Payload>,
-      keys,
-      attributes,
-      readyWith(conversionsOf(codec)?.encode, this.#hasNativeValues),
-    )
+    const records = readyMany(payloads as Iterable<Payload>, keys, attributes, readyWith(conversionsOf(codec)?.encode))
     addBulkAnnotations(records, { idempotencyKeys, deliverAt, delayMs })
     return await this.#send(stream, records, true, rest, storedIds)
   }
@@ -214,7 +203,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   /** Starts a consumer of a subscription. Aborting `signal` stops the consumer. */
   consumer<T = unknown>(
     subscription: string,
-    options?: ConsumerOptions & ValueOptions & CodecOption<T> & CallOptions,
+    options?: ConsumerOptions & CodecOption<T> & CallOptions,
   ): Promise<Consumer<T>> {
     return Consumer.start(this.#native, this.#keepAlive, this.#tracing, subscription, options)
   }
@@ -228,7 +217,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   async shardReader<T = unknown>(
     stream: string,
     shard: bigint,
-    options?: ReaderOptions & ValueOptions & CodecOption<T> & Signal,
+    options?: ReaderOptions & CodecOption<T> & Signal,
   ): Promise<ShardReader<T>> {
     return this.#reader<ShardReader<T>>(ShardReader, stream, { shard, onlyShard: false }, options)
   }
@@ -236,7 +225,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   /** Opens a reader for all shards of a stream. This is the recommended way to replay a stream: loop over its `records()`. */
   async streamReader<T = unknown>(
     stream: string,
-    options?: ReaderOptions & ValueOptions & CodecOption<T> & Signal,
+    options?: ReaderOptions & CodecOption<T> & Signal,
   ): Promise<StreamReader<T>> {
     return this.#reader<StreamReader<T>>(StreamReader, stream, { onlyShard: false }, options)
   }
@@ -249,7 +238,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
    */
   async singleShardReader<T = unknown>(
     stream: string,
-    options?: ReaderOptions & ValueOptions & CodecOption<T> & Signal,
+    options?: ReaderOptions & CodecOption<T> & Signal,
   ): Promise<ShardReader<T>> {
     return this.#reader<ShardReader<T>>(ShardReader, stream, { onlyShard: true }, options)
   }
@@ -262,7 +251,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   async keyReader<T = unknown>(
     stream: string,
     key: string,
-    options?: ReaderOptions & ValueOptions & CodecOption<T> & Signal,
+    options?: ReaderOptions & CodecOption<T> & Signal,
   ): Promise<KeyReader<T>> {
     return this.#reader<KeyReader<T>>(KeyReader, stream, { key, onlyShard: false }, options)
   }
@@ -271,14 +260,14 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     Class: { prototype: R },
     stream: string,
     of: ReadTarget,
-    { signal, codec, native: isNative, ...settings }: ReaderOptions & ValueOptions & { codec?: unknown } & Signal = {},
+    { signal, codec, ...settings }: ReaderOptions & { codec?: unknown } & Signal = {},
   ): Promise<R> {
     const decode = conversionsOf(codec)?.decode
     const text = toText(settings)
     const inner = await ask<NativeReader>(this.#keepAlive, `read stream "${stream}"`, { signal }, (...to) =>
       this.#native.reader(...to, stream, of, text),
     )
-    return Reader.of(Class, inner, this.#keepAlive, { decode, isNative: isNative ?? this.#hasNativeValues }, signal)
+    return Reader.of(Class, inner, this.#keepAlive, { decode }, signal)
   }
 
   /**
@@ -290,21 +279,15 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   async polledReader<T = unknown>(
     stream: string,
     shard: bigint,
-    options: PolledReaderOptions & ValueOptions & CodecOption<T> & Signal = {},
+    options: PolledReaderOptions & CodecOption<T> & Signal = {},
   ): Promise<PolledReader<T>> {
-    const { signal, codec, native: isNative, ...settings } = options
+    const { signal, codec, ...settings } = options
     const decode = conversionsOf(codec)?.decode
     const text = toText(settings)
     const inner = await ask<NativeReader>(this.#keepAlive, `read stream "${stream}"`, { signal }, (...to) =>
       this.#native.polledReader(...to, stream, shard, text),
     )
-    return PolledReader.of<PolledReader<T>>(
-      PolledReader,
-      inner,
-      this.#keepAlive,
-      { decode, isNative: isNative ?? this.#hasNativeValues },
-      signal,
-    )
+    return PolledReader.of<PolledReader<T>>(PolledReader, inner, this.#keepAlive, { decode }, signal)
   }
 
   /**
@@ -326,7 +309,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     const batches = await ask<NativeBatch[]>(this.#keepAlive, `read shard reader "${readerId}"`, options, (...to) =>
       this.#native.readShardReader(...to, readerId, maxBatches, waitMs),
     )
-    return batches.map((batch) => ReceivedBatch.of(batch, { isNative: this.#hasNativeValues }))
+    return batches.map((batch) => ReceivedBatch.of(batch))
   }
 
   /**
@@ -350,37 +333,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     params?: QueryParameters | null,
     options?: QueryOptions & CodecOption<T>,
   ): Promise<StatementResult<T>> {
-    return await execute(this.#native, this.#keepAlive, sql, statementOf(this.#native, 'execute', sql, params, options))
-  }
-
-  /** Runs a statement with a list of parameters. Prefer `execute`. */
-  override executeQuery<T = Row>(sql: string, params: readonly unknown[]): Promise<T[]>
-  /** Runs a statement with parameters and options, such as a codec for its rows. Prefer `execute`. */
-  override executeQuery<T = Row>(
-    sql: string,
-    params: QueryParameters | null | undefined,
-    options: RowOptions & CodecOption<T> & CallOptions,
-  ): Promise<T[]>
-  /**
-   * Runs a statement and returns the server's reply. Unless `native` applies, its rows have type labels such as
-   * `{ $numberLong: '22' }`.
-   *
-   * Prefer `execute`, which also runs a `SELECT`, and returns the outcome of every change.
-   */
-  override executeQuery(
-    sql: string,
-    options?: { params?: QueryParameters | undefined } & RowOptions & CallOptions,
-  ): Promise<Row[]>
-  override async executeQuery(
-    sql: string,
-    params?: object | null,
-    options?: RowOptions & CodecOption<unknown> & CallOptions,
-  ): Promise<unknown[]> {
-    if (options === undefined && !Array.isArray(params)) return await super.executeQuery(sql, params as CallOptions)
-    const { codec, ...others } = { ...options, params: params ?? undefined }
-    const decode = conversionsOf(codec)?.decode
-    if (decode === undefined) return await super.executeQuery(sql, others)
-    return await decodeResult(decode, await super.executeQuery(sql, { ...others, native: false }))
+    return await execute(this.#native, this.#keepAlive, sql, statementOf('execute', sql, params, options))
   }
 
   /**
@@ -490,8 +443,7 @@ export class HStreamClient extends Calls implements AsyncDisposable {
   /** @internal */
   protected override async call<T>(name: string, placed: object, last: object = {}, scope?: string): Promise<T> {
     if (typeof last !== 'object' || last === null) throw refuse(`options are an object, not ${describe(last)}`)
-    const { signal, timeoutMs, ...named } = last as CallOptions & { params?: QueryParameters | string }
-    if (name === 'execute_query') named.params = parametersText(named.params as QueryParameters | undefined)
+    const { signal, timeoutMs, ...named } = last as CallOptions
     // For a reader, `timeoutMs` is how long a read waits, not a limit for this call.
     const options = scope === 'reader' ? { ...named, timeoutMs } : named
     const text = toText(scope === undefined ? { ...named, ...placed } : { ...placed, options })
@@ -500,16 +452,6 @@ export class HStreamClient extends Calls implements AsyncDisposable {
     return fromText(
       await ask<string>(this.#keepAlive, what, limits, (...to) => this.#native.call(...to, name, text)),
     ) as T
-  }
-
-  /** @internal */
-  protected override async callForRows(name: string, placed: object, last?: { native?: unknown }): Promise<Row[]> {
-    const rows = await this.call<Row[]>(
-      name,
-      placed,
-      last?.native === undefined ? last : { ...last, native: undefined },
-    )
-    return (last?.native ?? this.#hasNativeValues) ? rows.map(nativeRowOf) : rows
   }
 
   /** @internal */

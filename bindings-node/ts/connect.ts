@@ -36,7 +36,7 @@ export interface ConnectOptions extends ClientOptions, CallOptions {
 }
 
 /**
- * Connects to a cluster. A new program passes `{ edition: 2028 }`, which selects the current defaults.
+ * Connects to a cluster.
  *
  * It fails if no server is running. With `lazyConnect`, it resolves at once, and the first call waits for a server.
  *

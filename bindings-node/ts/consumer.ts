@@ -15,7 +15,7 @@ import type { NativeBatch, NativeClient, NativeConsumer } from './native.js'
 import type { ConsumerOptions } from './options.js'
 import { ask, listen, onAbort, KeepAlive } from './port.js'
 import { idColumn, type RecordId } from './record-id.js'
-import { BatchRecord, type ReceivedRecord, type ValueOptions } from './record.js'
+import { BatchRecord, type ReceivedRecord } from './record.js'
 import { onSignal } from './signals.js'
 import { readableOf, type ReadableOptions } from './streams.js'
 import type { Tracing } from './tracing.js'
@@ -102,9 +102,9 @@ export class Consumer<T = unknown>
     keepAlive: KeepAlive,
     tracing: Tracing | undefined,
     subscription: string,
-    options: ConsumerOptions & ValueOptions & CodecOption<T> & CallOptions = {},
+    options: ConsumerOptions & CodecOption<T> & CallOptions = {},
   ): Promise<Consumer<T>> {
-    const { signal, timeoutMs, codec, native, ...settings } = options
+    const { signal, timeoutMs, codec, ...settings } = options
     const decode = conversionsOf(codec)?.decode
     const consumer = new Consumer<T>(subscription, keepAlive, tracing)
     const listener = listen(consumer, (consumer, text: string) => consumer.#hear(text))
@@ -117,11 +117,7 @@ export class Consumer<T = unknown>
     )
     consumer.#native = inner
     consumer.#forgetExit = leaveAtExit(inner)
-    consumer.#source = {
-      acker: wrapAcker(inner.acker(), noteRejection),
-      decode,
-      isNative: native ?? client.hasNativeValues,
-    }
+    consumer.#source = { acker: wrapAcker(inner.acker(), noteRejection), decode }
     // It may have been aborted while the consumer started.
     if (signal?.aborted) consumer.#abort()
     else if (signal) consumer.#forgetSignal = onAbort(signal, consumer.#abort)
@@ -173,8 +169,7 @@ export class Consumer<T = unknown>
    * ended the consumer. If a handler failure stopped it, the error's `cause` is the handler's exception.
    *
    * The options set the concurrency and the failure policy. By default one handler runs at a time, and a failed batch
-   * is logged and redelivered: after a back-off with an edition or on a job queue, otherwise after the ack timeout.
-   * Handlers see the `AsyncLocalStorage` context of this call.
+   * is logged and redelivered after a back-off. Handlers see the `AsyncLocalStorage` context of this call.
    *
    * A handler that could never run, such as a generator function, is refused with `InvalidArgumentError`.
    */
@@ -210,12 +205,12 @@ export class Consumer<T = unknown>
   }
 
   #report(failure: HandlerFailure, nextStep: string | undefined): void {
-    const source = { subscription: this.subscription, consumer: this.#native }
+    const { subscription } = this
     try {
-      if (!this.emit('failure', failure)) logFailure('the handler', source, failure, nextStep)
+      if (!this.emit('failure', failure)) logFailure('the handler', subscription, failure, nextStep)
     } catch (error) {
-      logFailure('the handler', source, failure, nextStep)
-      logFailure('a failure listener', source, { ...failure, error })
+      logFailure('the handler', subscription, failure, nextStep)
+      logFailure('a failure listener', subscription, { ...failure, error })
     }
   }
 
@@ -277,7 +272,7 @@ export class Consumer<T = unknown>
 
   /**
    * Stops delivery, waits for running handlers, flushes acknowledgements and leaves the subscription. Idempotent. The
-   * default timeout is 30 s. With an edition or `stopWaitsForCalls`, it also waits for a call that outlasts it.
+   * default timeout is 30 s. Unless `stopWaitsForCalls` is false, it also waits for a call that outlasts it.
    *
    * Inside a handler of this consumer it resolves immediately, and the consumer leaves after the handler ends. The
    * report is then final once `run` has settled.

@@ -24,10 +24,10 @@ export async function execute<T>(
   client: NativeClient,
   keepAlive: KeepAlive,
   sql: string,
-  { parameters, limits, isNative, decode, onWarning }: Statement,
+  { parameters, limits, decode, onWarning }: Statement,
 ): Promise<StatementResult<T>> {
   const result = await ask<NativeStatementResult>(keepAlive, 'execute', limits, (...to) =>
-    client.execute(...to, sql, parameters, isNative),
+    client.execute(...to, sql, parameters),
   )
   // A close discards the rows that were not yet read.
   if (client.isClosed) {
@@ -45,8 +45,8 @@ export async function execute<T>(
   return Object.defineProperty(outcome, Symbol.iterator, { value: () => outcome.rows.values() }) as StatementResult<T>
 }
 
-/** Decodes the rows of a statement that has taken effect. @internal */
-export async function decodeResult(decode: Decoder, rows: Row[]): Promise<unknown[]> {
+/** Decodes the rows of a statement that has taken effect. */
+async function decodeResult(decode: Decoder, rows: Row[]): Promise<unknown[]> {
   const values = await decodeRows(decode, rows)
   const invalid = values.find((value) => value instanceof Undecoded)
   if (invalid === undefined) return values

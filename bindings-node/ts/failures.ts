@@ -22,26 +22,17 @@ const MAX_CAUSES = 16
  */
 export type FailureAction = 'skip' | 'acknowledge' | 'nack' | 'reject' | 'stop' | number
 
-/** The consumer in which a call has failed. */
-interface FailureSource {
-  readonly subscription: string
-  readonly consumer: { readonly nacksByDefault: boolean }
-}
-
 /** Logs an exception of the application's function `actor`, with its stack and causes, and what happens next. */
 export function logFailure(
   actor: string,
-  { subscription, consumer }: FailureSource,
+  subscription: string,
   { error, batch, tries }: HandlerFailure,
   nextStep?: string,
 ): void {
   const [first] = batch.ids
   const subject = batch.length === 1 ? `record ${first}` : `${batch.length} records from ${first}`
   const count = batch.deliveryCount ?? 1
-  // Without an edition or a job queue, the line keeps the words of release 0.8.
-  const attempt = consumer.nacksByDefault
-    ? `attempt ${count}${tries > 1 ? `, try ${tries}` : ''}`
-    : `${count > 1 ? `delivery ${count}, ` : ''}attempt ${tries}`
+  const attempt = `attempt ${count}${tries > 1 ? `, try ${tries}` : ''}`
   const outcome = nextStep === undefined ? '' : `\n(${nextStep})`
   log(
     'error',
@@ -69,11 +60,10 @@ export function causesOf(error: unknown): string[] {
 
 /** Asks `onFailure` for the action. `undefined` leaves the choice to the options. */
 export async function decide<T>(
-  source: FailureSource,
+  subscription: string,
   failure: HandlerFailure<T>,
   onFailure: ((failure: HandlerFailure<T>) => unknown) | undefined,
 ): Promise<FailureAction | undefined> {
-  const { subscription } = source
   try {
     const action = await onFailure?.(failure)
     if (typeof action === 'number') {
@@ -88,7 +78,7 @@ export async function decide<T>(
     log('error', `onFailure of subscription "${subscription}" returned "${action}", not one of ${ACTIONS.join(', ')}`)
     return undefined
   } catch (error) {
-    logFailure('onFailure', source, { ...failure, error })
+    logFailure('onFailure', subscription, { ...failure, error })
     return 'stop'
   }
 }

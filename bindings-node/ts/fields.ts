@@ -3,19 +3,15 @@
  */
 import { types } from 'node:util'
 
-import { Decimal } from './decimal.js'
 import { HStreamError } from './errors.js'
 import { SqlText } from './sql-times.js'
-import { exactTextOf, isReadBytes, nativeLabelOf, storedBinary, storedInteger } from './stored-forms.js'
+import { nativeLabelOf, storedBinary, storedInteger } from './stored-forms.js'
 import { encodeStruct } from './struct-encoder.js'
 import { withoutJsonForRow } from './to-json.js'
-import { describe, isBytes, isFieldKey, isOpaque, isPlain, refuse } from './values.js'
-import { warn } from './warnings.js'
+import { describe, isFieldKey, isOpaque, isPlain, refuse } from './values.js'
 
 /** Exceeds the maximum depth of an HRecord, and ends the check of a cycle. */
 const MAX_DEPTH = 32
-/** From this size, bytes that become a list of numbers get a warning. */
-const LARGE_BYTES = 1024
 
 /** The payload of a record. */
 export interface Encoded {
@@ -32,13 +28,13 @@ export function encodeFields(stored: unknown): Encoded {
   return { payload: encodeStruct(stored) ?? hrecordJson(stored), hrecord: true }
 }
 
-/** With `isNative`, times, decimals and bytes get their type labels. */
-export function hrecordJson(payload: object, isNative = false): string {
+/** Times, decimals and bytes get their type labels. */
+export function hrecordJson(payload: object): string {
   let text: string | undefined
   try {
-    text = isJson(payload, 0, isNative) ? JSON.stringify(payload) : undefined
+    text = isJson(payload, 0) ? JSON.stringify(payload) : undefined
     // Only half a surrogate pair is written as such an escape.
-    if (text === undefined || text.includes('\\ud')) text = JSON.stringify(payload, converter(isNative))
+    if (text === undefined || text.includes('\\ud')) text = JSON.stringify(payload, converter())
   } catch (error) {
     if (error instanceof HStreamError) throw error
     throw refuse(`the payload cannot be written as JSON: ${(error as Error).message}`)
@@ -47,22 +43,21 @@ export function hrecordJson(payload: object, isNative = false): string {
 }
 
 /** Whether a value needs no conversion. Most do not, and `JSON.stringify` is faster without a replacer. */
-function isJson(value: unknown, depth: number, isNative: boolean): boolean {
+function isJson(value: unknown, depth: number): boolean {
   if (typeof value === 'number') return Number.isFinite(value)
   if (typeof value === 'string' || typeof value === 'boolean' || value === undefined || value === null) return true
   if (typeof value !== 'object' || depth > MAX_DEPTH) return false
-  if ('toJSON' in value)
-    return !isNative && types.isDate(value) && !Number.isNaN(value.getTime()) && !exactTextOf(value)
-  if (Array.isArray(value)) return value.every((item) => isJson(item, depth + 1, isNative))
+  if ('toJSON' in value) return false
+  if (Array.isArray(value)) return value.every((item) => isJson(item, depth + 1))
   if (!isPlain(value)) return false
   for (const name in value) {
-    if (!isJson(value[name], depth + 1, isNative)) return false
+    if (!isJson(value[name], depth + 1)) return false
   }
   return true
 }
 
 /** A replacer for one call of `JSON.stringify`, which has applied `toJSON` to each value already. */
-function converter(isNative: boolean): (this: Record<string, unknown>, name: string, value: unknown) => unknown {
+function converter(): (this: Record<string, unknown>, name: string, value: unknown) => unknown {
   const paths = new Map<unknown, string>()
   // The same result for the same source, so that `JSON.stringify` finds cycles.
   const converted = new Map<object, unknown>()
@@ -75,12 +70,8 @@ function converter(isNative: boolean): (this: Record<string, unknown>, name: str
     }
     const original = this[name]
     if (types.isDate(original) && Number.isNaN(original.getTime())) fail('the Date is invalid')
-    if (typeof original === 'object') {
-      const exact = (isNative ? nativeLabelOf(original) : undefined) ?? exactFormOf(original)
-      if (exact !== undefined) return exact
-      if (original instanceof Decimal) warnOfField(path, DECIMAL_AS_STRING)
-      if (isBytes(original) && original.length >= LARGE_BYTES) warnOfField(path, BYTES_AS_LIST)
-    }
+    const label = typeof original === 'object' ? labelOf(original) : undefined
+    if (label !== undefined) return label
     if (given === undefined && original !== undefined) fail('its toJSON gives nothing')
     const value: unknown = withoutJsonForRow(original) ?? (types.isBoxedPrimitive(given) ? given.valueOf() : given)
     if (!name.isWellFormed() || (typeof value === 'string' && !value.isWellFormed()))
@@ -97,27 +88,12 @@ function converter(isNative: boolean): (this: Record<string, unknown>, name: str
   }
 }
 
-const DECIMAL_AS_STRING = 'a Decimal, which is stored as a string without a codec, so SQL does not read it as a number'
-const BYTES_AS_LIST = 'bytes, which are stored as a list of numbers without a codec, at 11 times their size'
-const reported = new Set<string>()
-
-/** Warns about the first field with this problem. */
-function warnOfField(path: string, problem: string): void {
-  if (reported.has(problem)) return
-  reported.add(problem)
-  warn(
-    `field ${JSON.stringify(path)} has ${problem}; connect with native: true, append with a codec, or convert it to a string first`,
-  )
-}
-
 /** Returns the stored form of a value of which JSON would lose the type or some digits. */
-function exactFormOf(value: object | null): unknown {
+function labelOf(value: object | null): unknown {
   if (value instanceof SqlText) return value.stored()
-  if (types.isDate(value)) return exactTextOf(value)
-  if (isReadBytes(value)) return storedBinary(value)
   if (types.isAnyArrayBuffer(value)) return storedBinary(new Uint8Array(value))
   if (types.isDataView(value)) return storedBinary(new Uint8Array(value.buffer, value.byteOffset, value.byteLength))
-  return undefined
+  return nativeLabelOf(value)
 }
 
 function convertObject(value: object, fail: (reason: string) => never): object {

@@ -129,7 +129,7 @@ export class HandlerCall extends AsyncResource {
     if (this.#isDeciding) return undefined
     const { onFailure } = this.#run
     this.#isDeciding = true
-    const action = await this.#enter(() => decide(this.#run, this.#failure(error), onFailure))
+    const action = await this.#enter(() => decide(this.#run.subscription, this.#failure(error), onFailure))
     this.#isDeciding = false
     return action
   }

@@ -10,8 +10,8 @@ export interface HandlerContext {
    *
    * The reason is an `AbortError` if the consumer is stopping (after `stopGraceMs`) or has lost its lease, or after a
    * seek. A handler can then throw to leave its records to the next consumer: neither `onError` nor `onFailure`
-   * applies, and the attempt does not count. Otherwise `stop` waits for the handler, up to its timeout. On a job queue
-   * with edition 2028, a stop aborts the signal only shortly before that timeout.
+   * applies, and the attempt does not count. Otherwise `stop` waits for the handler, up to its timeout. On a job queue,
+   * a stop by default aborts the signal only shortly before that timeout.
    *
    * The reason is a `TimeoutError` after `callTimeoutMs` or `maxAckExtensionMs`. The call has then failed.
    */

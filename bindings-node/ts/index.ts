@@ -1,5 +1,5 @@
 /**
- * HStreamDB client. Start with {@link connect} and the option `edition: 2028`.
+ * HStreamDB client. Start with {@link connect}.
  *
  * A new program needs these calls of {@link HStreamClient}:
  *
@@ -58,9 +58,8 @@ export type { QueryParameters } from './parameters.js'
 export { StreamPosition } from './position.js'
 export { Producer, type CloseReport } from './producer.js'
 export { KeyReader, PolledReader, Reader, ShardReader, StreamReader, type ReadGap } from './reader.js'
-export { RecordId, type ReceivedRecord, type ValueOptions } from './record.js'
+export { RecordId, type ReceivedRecord } from './record.js'
 export type * from './resources.js'
-export type { RowOptions } from './row-values.js'
 export { Rows, type PendingRows, type ScanProgress } from './rows.js'
 export { SqlDate, SqlInterval, SqlTime } from './sql-times.js'
 export type { StandardSchema } from './standard-schema.js'

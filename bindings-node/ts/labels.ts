@@ -12,7 +12,7 @@ import { binding } from './native.js'
 import { rowsOf } from './row-values.js'
 import { SqlText } from './sql-times.js'
 import { textOfPath, type Path } from './standard-schema.js'
-import { nativeLabelOf, parseDate, readBytes, storedInteger } from './stored-forms.js'
+import { nativeLabelOf, parseDate, storedInteger } from './stored-forms.js'
 import { withJsonForRow } from './to-json.js'
 import { hasHiddenContent, isPlain, refuse } from './values.js'
 
@@ -127,9 +127,9 @@ function allowJson(holder: unknown): void {
   }
 }
 
-/** Gives a row with labels the values that `select` returns with the option `native`. */
-export function nativeRowOf(row: Record<string, unknown>): Record<string, unknown> {
-  return rowsOf(native(() => binding.payloadRow(Buffer.from(JSON.stringify(row)), false, true)))[0]!
+/** Gives a row with labels the values that `select` returns. */
+function nativeRowOf(row: Record<string, unknown>): Record<string, unknown> {
+  return rowsOf(native(() => binding.payloadRow(Buffer.from(JSON.stringify(row)), false)))[0]!
 }
 
 /** Reads the most common forms directly, and leaves all others to the core. */
@@ -165,7 +165,7 @@ function bytesOf(content: unknown): Buffer | undefined {
   if (!isPlain(content) || Object.keys(content).length !== 2) return undefined
   const { base64, subType } = content
   if (typeof base64 !== 'string' || typeof subType !== 'string') return undefined
-  const bytes = readBytes(base64)
+  const bytes = Buffer.from(base64, 'base64')
   // `Buffer` skips characters that are not Base64.
   return bytes.toString('base64') === base64 ? bytes : undefined
 }

@@ -138,7 +138,6 @@ export interface NativeConsumer {
   readonly state: string
   readonly stats: string
   readonly isPaused: boolean
-  readonly nacksByDefault: boolean
   nextBatch(...call: CallTarget): void
   run(...call: [...CallTarget, by: { handler: number; options: string; records: boolean }]): void
   pause(): void
@@ -193,7 +192,6 @@ export interface ReadTarget {
 export interface NativeClient {
   readonly nodes: string
   readonly isClosed: boolean
-  readonly hasNativeValues: boolean
   call(...call: [...CallTarget, name: string, args: string]): void
   events(to: number): void
   metrics(): [string, number][]
@@ -202,8 +200,8 @@ export interface NativeClient {
   consumer(...call: [...CallTarget, subscription: string, options: string, listener: number]): void
   reader(...call: [...CallTarget, stream: string, of: ReadTarget, options: string]): void
   polledReader(...call: [...CallTarget, stream: string, shard: bigint, options: string]): void
-  query(...call: [...CallTarget, sql: string, parameters: string, native: boolean, stored: boolean]): void
-  execute(...call: [...CallTarget, sql: string, parameters: string, native: boolean]): void
+  query(...call: [...CallTarget, sql: string, parameters: string, stored: boolean]): void
+  execute(...call: [...CallTarget, sql: string, parameters: string]): void
   readShardReader(...call: [...CallTarget, readerId: string, maxBatches: number, waitMs: number]): void
   close(to: number, timeoutMs: number): void
 }
@@ -215,7 +213,7 @@ export interface NativePort {
 interface Binding {
   coreVersion(): string
   appendOptions(): string[]
-  payloadRow(payload: Buffer, isHrecord: boolean, native: boolean): string
+  payloadRow(payload: Buffer, isHrecord: boolean): string
   hrecordPayload(json: string): Buffer
   errorKinds(): { name: string; className: string; number: number; doc: string }[]
   receiveLogs(port: NativePort, to: number, level: string, isDefault: boolean): void

@@ -26,12 +26,13 @@ export class BatchObjects {
   #templates: (object | undefined)[] = []
   #start = 0
   #next = 0
-  readonly #isNative: boolean
+  /** Whether type labels become native values. */
+  readonly #convertsLabels: boolean
   /** Whether the current record needs a second pass for native values. */
   #mayHaveLabel = false
 
-  constructor({ starts, values, tables }: NativeObjects, isNative: boolean) {
-    this.#isNative = isNative
+  constructor({ starts, values, tables }: NativeObjects, convertsLabels: boolean) {
+    this.#convertsLabels = convertsLabels
     this.#starts = starts
     this.#values = values
     this.#tables = tables
@@ -73,7 +74,7 @@ export class BatchObjects {
       case Type.Object:
         return this.#object(operand)
       case Type.Json:
-        this.#mayHaveLabel = this.#isNative && this.#texts[operand]!.includes('{"$')
+        this.#mayHaveLabel = this.#convertsLabels && this.#texts[operand]!.includes('{"$')
         return JSON.parse(this.#texts[operand]!)
     }
   }
@@ -95,7 +96,7 @@ export class BatchObjects {
   #object(shape: number): object {
     const names = this.#shapes[shape]!
     // A whole record is never a label.
-    if (this.#isNative && names.length === 1 && names[0]!.startsWith('$') && this.#next > this.#start + 2) {
+    if (this.#convertsLabels && names.length === 1 && names[0]!.startsWith('$') && this.#next > this.#start + 2) {
       const time = names[0] === '$timestamp' ? this.#time() : undefined
       if (time !== undefined) return time
       this.#mayHaveLabel = true

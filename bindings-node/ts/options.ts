@@ -11,8 +11,6 @@ export type Offset = 'earliest' | 'latest' | RecordId | Date | number | (string 
 
 /** Options of `connect`. */
 export interface ClientOptions {
-  /** Year of a set of better defaults: 2028, or the earlier 2027. Options that you set take precedence. Default: none. */
-  edition?: number | undefined
   /** Return the client without contacting a server. Its first call connects, and waits for a server until the total timeout. Default: false. */
   lazyConnect?: boolean | undefined
   /** CA certificates (PEM) that the client trusts. Default: the system's root certificates. */
@@ -69,33 +67,21 @@ export interface ClientOptions {
   channelsPerNode?: number | undefined
   /** Tuning. Interval between HTTP/2 pings, which are sent even when no call is open. 0: no pings; TCP detects dead peers. Upstream servers close connections that ping more often than every 300000 ms during a call, or every 7200000 ms without one. Unit: milliseconds. Default: 0. */
   http2KeepaliveMs?: number | undefined
-  /** Compatibility. More URLs, in addition to url. */
-  urls?: string[] | undefined
-  /** Compatibility. Hosts without a scheme, such as host, host:6570 or [::1]:6570, in addition to url and urls. */
-  hosts?: string[] | undefined
-  /** Compatibility. Return times, decimals, bytes and large integers in records and SQL rows as the language's own values, unless a call says otherwise. Appends store such values with type labels, which programs without this option then see. In Rust, the type that you read into decides. Default: true since edition 2027, otherwise false. */
-  native?: boolean | undefined
-  /** Compatibility. Python: in a forked process, the client opens connections of its own. Inherited producers, consumers and readers stay closed. Default: true since edition 2027, otherwise false. */
-  reconnectAfterFork?: boolean | undefined
-  /** Compatibility. While no server is available, the client's first append to a stream retries for two minutes, as later ones do. false: it fails after `retryMaxAttempts`, unless it has a delivery timeout. Default: true since edition 2027, otherwise false. */
-  retryFirstAppend?: boolean | undefined
-  /** Compatibility. While no server is available, opening a producer retries for its delivery timeout, and opening a reader for `maxOutageMs`. false: both fail after `retryMaxAttempts`. Default: true since edition 2028, otherwise false. */
-  retryOpen?: boolean | undefined
-  /** Compatibility. Use TLS when only hosts are given. For url and urls, the scheme decides. */
-  tls?: boolean | undefined
+  /** @hidden */
+  edition?: number | undefined
 }
 
 /** Options of `createStream`. */
 export interface StreamOptions {
   /** Number of replicas of each record. Default: the server decides; upstream servers keep one. */
   replicationFactor?: number | undefined
-  /** Retention time: how long the server keeps records. 0: no limit. Unit: seconds. Default: 0 since edition 2027, otherwise 86400. */
+  /** Retention time: how long the server keeps records. 0: no limit. Unit: seconds. Default: 0. */
   backlogDurationSecs?: number | undefined
   /** Number of shards. Each shard stores the records of one range of key hashes. Default: 1. */
   shardCount?: number | undefined
   /** Size of the whole stream above which its oldest records are deleted. 0: no limit. Requires server support. Unit: bytes. Default: 0. */
   retentionBytes?: number | undefined
-  /** Succeed if the stream exists, and leave it unchanged. If a given `shardCount` differs, the call fails. If another given option differs, the client logs a warning. Default: true since edition 2027, otherwise false. */
+  /** Succeed if the stream exists, and leave it unchanged. If a given `shardCount` differs, the call fails. If another given option differs, the client logs a warning. Default: true. */
   ifNotExists?: boolean | undefined
   /** Time for which the stream remembers an idempotency key; at most the retention time. Default: 120. Requires server support. Unit: seconds. */
   idempotencyWindowSecs?: number | undefined
@@ -105,7 +91,7 @@ export interface StreamOptions {
 export interface SubscriptionOptions {
   /** If a delivered record is not acknowledged within this time, the server redelivers it. Unit: seconds. Default: 600. */
   ackTimeoutSecs?: number | undefined
-  /** Start position of a new subscription. earliest: the oldest record of the stream; latest: the next record that is appended. Default: earliest since edition 2027, otherwise latest. */
+  /** Start position of a new subscription. earliest: the oldest record of the stream; latest: the next record that is appended. Default: earliest. */
   offset?: 'earliest' | 'latest' | undefined
   /** After this many deliveries without an acknowledgement, the server moves a record to `deadLetterStream`, which must be set. 0: no limit. Requires server support. Unit: deliveries. Default: 0. */
   maxDeliveries?: number | undefined
@@ -121,7 +107,7 @@ export interface SubscriptionOptions {
   shared?: boolean | undefined
   /** Keep the stream's records until the subscription has acknowledged them, beyond the retention time and the size limit. A trim of held records needs force. Requires server support, and the right to manage the stream. Default: false. */
   holdRecords?: boolean | undefined
-  /** Succeed if the subscription exists, and leave it unchanged. If its stream, or a given `strictOrder` or shared, differs, the call fails. If another given option differs, the client logs a warning. Default: true since edition 2027, otherwise false. */
+  /** Succeed if the subscription exists, and leave it unchanged. If its stream, or a given `strictOrder` or shared, differs, the call fails. If another given option differs, the client logs a warning. Default: true. */
   ifNotExists?: boolean | undefined
   /** Tuning. Maximum number of delivered, unacknowledged records across all consumers. The server splits larger batches. 0: nothing is delivered. Unit: records. Default: 10000. */
   maxUnackedRecords?: number | undefined
@@ -139,7 +125,7 @@ export interface ProducerOptions {
   deliveryTimeoutMs?: number | undefined
   /** Makes this a named producer, which skips the records that an earlier instance with this name has stored in the stream. Each record then needs an increasing sequence number. 1 to 128 bytes, no control characters. */
   name?: string | undefined
-  /** Action for a structured record with a value that does not fit its declared column. warn: store it, and log the first; refuse: fail its append; ignore: do not check. Fields without a column always pass. Default: refuse since edition 2027, otherwise warn. */
+  /** Action for a structured record with a value that does not fit its declared column. warn: store it, and log the first; refuse: fail its append; ignore: do not check. Fields without a column always pass. Default: refuse. */
   onMisfit?: 'warn' | 'refuse' | 'ignore' | undefined
   /** Convert the values of structured records to the types of their declared columns. Default: false. */
   convert?: boolean | undefined
@@ -167,8 +153,6 @@ export interface ProducerOptions {
   retryBaseMs?: number | undefined
   /** Tuning. Maximum back-off between attempts. Default: the client's setting. Unit: milliseconds. */
   retryMaxMs?: number | undefined
-  /** Compatibility. Python: the interpreter's exit waits up to 5 s for the records of a producer that was not closed. Default: true since edition 2027, otherwise false. */
-  flushAtExit?: boolean | undefined
   /** Compatibility. Retry a batch that may already be stored, even if the server cannot deduplicate batches. Records can then be stored twice. Default: false. */
   allowDuplicates?: boolean | undefined
 }
@@ -199,16 +183,12 @@ export interface ConsumerOptions {
   reconnectTimeoutMs?: number | undefined
   /** Tuning. If the server sends nothing for this long, the consumer checks that its session still exists. 0: never. Unit: milliseconds. Default: 15000. */
   probeIntervalMs?: number | undefined
-  /** Tuning. Time after which the server gives the unstarted records of a silent consumer to others. At most 600000; the server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support. Unit: milliseconds. Default: 5000. */
+  /** Tuning. Time after which the server gives the records of a silent consumer to others. The consumer signals its handlers by then. At most 600000; the server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support. Unit: milliseconds. Default: 5000. */
   leaseMs?: number | undefined
-  /** Tuning. Delay of a nack that names none, if the subscription has no back-off. It doubles with each delivery of the record, up to a minute. 0: the record returns at once. Unit: milliseconds. Default: 1000 since edition 2027, otherwise 0. */
+  /** Tuning. Delay of a nack that names none, if the subscription has no back-off. It doubles with each delivery of the record, up to a minute. 0: the record returns at once. Unit: milliseconds. Default: 1000. */
   nackBackoffMs?: number | undefined
   /** Tuning. How long the consumer keeps extending the ack deadline of records that the application has pulled and not yet acknowledged. 0: no extension. On a job queue, the default is one hour. Requires server support. Unit: milliseconds. Default: 0. */
   autoExtendMs?: number | undefined
-  /** Compatibility. When the lease of this consumer ends, signal its handlers and give its started records to other consumers, instead of after the ack timeout. A job queue always does so. It has no effect without a lease. Requires server support. Default: true since edition 2027, otherwise false. */
-  redeliverOnLeaseEnd?: boolean | undefined
-  /** Compatibility. With tracing, name the spans of handlers after the subscription instead of the stream. Erlang creates no spans. Default: false. */
-  subscriptionSpanNames?: boolean | undefined
 }
 
 /** Options of `consumer.run` and `consumer.runRecords`. */
@@ -217,7 +197,7 @@ export interface HandlerOptions {
   concurrency?: number | undefined
   /** Handle the records of each shard, or of each key, in order and one at a time, even with concurrent handlers. Default: true. */
   ordered?: boolean | undefined
-  /** The records that ordered handlers process one at a time. key needs a per-record handler. A shared subscription has no order by shard. auto: key for concurrent per-record handlers on an unshared subscription, otherwise shard. Default: auto since edition 2027, otherwise shard. */
+  /** The records that ordered handlers process one at a time. key needs a per-record handler. A shared subscription has no order by shard. auto: key for concurrent per-record handlers on an unshared subscription, otherwise shard. Default: auto. */
   orderBy?: 'shard' | 'key' | 'auto' | undefined
   /** Maximum number of records in a call of a batch handler, however they were appended. 0: the consumer's option of this name applies. Unit: records. Default: 0. */
   batchMaxRecords?: number | undefined
@@ -227,40 +207,34 @@ export interface HandlerOptions {
   batchMaxWaitMs?: number | undefined
   /** Number of retries after the handler fails for a batch or record. Default: 0. */
   retries?: number | undefined
-  /** How long a failed record keeps its place in its key before it is nacked. It is retried meanwhile, and handlers continue with other keys. It needs an ordered record handler whose `onError` is nack, on a subscription that is neither shared nor strict. 0: later records of its key overtake it at once. Unit: milliseconds. Default: 120000 since edition 2028, otherwise 0. */
+  /** How long a failed record keeps its place in its key before it is nacked. It is retried meanwhile, and handlers continue with other keys. It needs an ordered record handler whose `onError` is nack, on a subscription that is neither shared nor strict. 0: later records of its key overtake it at once. Unit: milliseconds. Default: 120000. */
   holdKeyMs?: number | undefined
-  /** Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason. On a job queue, the default is nack, and reject for an invalid record. Default: nack since edition 2027, otherwise skip. */
+  /** Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason. On a job queue, the default for an invalid record is reject. Default: nack. */
   onError?: 'skip' | 'acknowledge' | 'stop' | 'nack' | 'reject' | undefined
   /** Time limit of each call of the handler, from when its code begins. The handler is then cancelled, and retries apply as after an error. 0: no limit. Unit: milliseconds. Default: 0. */
   callTimeoutMs?: number | undefined
   /** End the run when the subscription has no lag: every record that is due is acknowledged or dead-lettered. Except on a job queue, `onError` then defaults to stop. Requires server support. Default: false. */
   untilCaughtUp?: boolean | undefined
-  /** How long running handlers may continue after a stop has begun, before they are signalled to give up. It does not extend the timeout of the stop. If it is given, `stopLetsJobsFinish` does not apply. Unit: milliseconds. Default: 0. */
+  /** How long running handlers may continue after a stop has begun, before they are signalled to give up. It does not extend the timeout of the stop. Default: 0. On a job queue, the signal comes by default only for the last quarter of their time, at most 2 s. Unit: milliseconds. */
   stopGraceMs?: number | undefined
   /** Tuning. Initial back-off before a retry. It doubles with each further retry. The actual delay is random, between half and all of the back-off. Unit: milliseconds. Default: 100. */
   retryBaseMs?: number | undefined
   /** Tuning. Maximum back-off between retries. Unit: milliseconds. Default: 5000. */
   retryMaxMs?: number | undefined
+  /** Tuning. Action for a batch that cannot be decoded. The choices are those of `onError`. On a job queue, the default is reject. Default: nack. */
+  onUnreadable?: 'acknowledge' | 'skip' | 'stop' | 'nack' | 'reject' | undefined
   /** Tuning. How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. The handler is then cancelled, and its attempt fails. 0: no extension and no limit. Requires server support. Unit: milliseconds. Default: 3600000. */
   maxAckExtensionMs?: number | undefined
-  /** Tuning. Cancel a handler that exceeds `maxAckExtensionMs`. false: it keeps running, and the server redelivers its records after the ack timeout. Default: true. */
-  cancelOverdue?: boolean | undefined
   /** Tuning. How long a handler that still runs after its time limit keeps its records. It is then abandoned, and its failure action applies. Default: 30000, and no limit under strict order. Unit: milliseconds. */
   maxOverdueMs?: number | undefined
   /** Tuning. Number of handlers that may still run after their time limit without counting towards concurrency. Default: as many as concurrency, and 1000 more without a call timeout. Unit: handlers. */
   maxOverdueHandlers?: number | undefined
   /** Tuning. Run a redelivered record although an abandoned handler of this consumer still has it. false: postpone it until that handler ends. Default: false. */
   rerunAbandoned?: boolean | undefined
+  /** Tuning. Let a stop or a close wait beyond its timeout for calls that cannot be ended: threads in Python, and promises in Node.js. They keep their records until they end or reach their own time limit. Default: true. */
+  stopWaitsForCalls?: boolean | undefined
   /** Tuning. Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended. Unit: milliseconds. Default: 30000. */
   stopTimeoutMs?: number | undefined
-  /** Compatibility. Action for a batch that cannot be decoded. The choices are those of `onError`. On a job queue, the default is reject. Default: nack since edition 2027, otherwise acknowledge. */
-  onUnreadable?: 'acknowledge' | 'skip' | 'stop' | 'nack' | 'reject' | undefined
-  /** Compatibility. Payload kind that a per-record handler accepts. A record of another kind counts as a failure. Default: any. */
-  expect?: 'any' | 'raw' | 'hrecord' | undefined
-  /** Compatibility. On a job queue, a stop signals the running handlers only for the last quarter of their time, at most 2 s, instead of at once. Default: true since edition 2028, otherwise false. */
-  stopLetsJobsFinish?: boolean | undefined
-  /** Compatibility. Let a stop or a close wait beyond its timeout for calls that cannot be ended: threads in Python, and promises in Node.js. They keep their records until they end or reach their own time limit. Default: true since edition 2027, otherwise false. */
-  stopWaitsForCalls?: boolean | undefined
 }
 
 /** Options of the readers. */

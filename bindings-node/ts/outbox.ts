@@ -209,12 +209,7 @@ const CHANGED_VALUE =
   'write append(record.value, { key: record.key, attributes: record.attributes })'
 
 /** Validates a record's types and text. The core checks the rest. */
-export function ready(
-  payload: Payload | Fields,
-  givenKey: AppendOptions['key'],
-  givenAttributes?: Attributes,
-  isNative = false,
-): Ready {
+export function ready(payload: Payload | Fields, givenKey: AppendOptions['key'], givenAttributes?: Attributes): Ready {
   const isRaw = typeof payload === 'string' || isBytes(payload)
   const received = !isRaw && isReceived(payload) ? payload : undefined
   const key = (givenKey === undefined ? received?.key : givenKey) ?? ''
@@ -233,8 +228,8 @@ export function ready(
       if (BatchRecord.isChanged(received)) warn(CHANGED_VALUE)
       return { payload: received.payload, key, hrecord: received.type === 'hrecord', attributes }
     }
-    const encoded = encodeStruct(payload as Record<string, unknown>, isNative)
-    return { payload: encoded ?? hrecordJson(payload, isNative), key, hrecord: true, attributes }
+    const encoded = encodeStruct(payload as Record<string, unknown>)
+    return { payload: encoded ?? hrecordJson(payload), key, hrecord: true, attributes }
   } catch (error) {
     return refused(error)
   }
@@ -258,11 +253,9 @@ export function settle(record: Ready): string | undefined {
   return record.refusal
 }
 
-const readyNative: typeof ready = (payload, key, attributes) => ready(payload, key, attributes, true)
-
-/** Like `ready`, for the values of a codec or for native values. A received record is forwarded as it is. */
-export function readyWith(encode: Encoder | undefined, isNative: boolean): typeof ready {
-  if (encode === undefined) return isNative ? readyNative : ready
+/** Like `ready`, for the values of a codec. A received record is forwarded as it is. */
+export function readyWith(encode: Encoder | undefined): typeof ready {
+  if (encode === undefined) return ready
   return (value, key, attributes) => {
     if (isReceived(value)) return ready(value, key, attributes)
     let encoded: MaybeAsync<Encoded>

@@ -99,7 +99,7 @@ export class Producer<T = Payload | Fields> extends Emitter<ProducerEvents> impl
   ): Promise<Producer<T>> {
     const { signal, timeoutMs, codec, ...settings } = options
     const producer = new Producer<T>(stream, keepAlive, tracing)
-    producer.#ready = readyWith(conversionsOf(codec)?.encode, client.hasNativeValues)
+    producer.#ready = readyWith(conversionsOf(codec)?.encode)
     const observer = listen(producer, (producer, text: string) =>
       producer.tell('batch', eventOf(text)[1] as BatchReport),
     )

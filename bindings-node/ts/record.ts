@@ -8,10 +8,10 @@ import { CodecError, native } from './errors.js'
 import { binding, type NativeBatch } from './native.js'
 import { idColumn, idsOf, type RecordId } from './record-id.js'
 import type { Row } from './resources.js'
-import { rowsOf, type RowOptions } from './row-values.js'
+import { rowsOf } from './row-values.js'
 import { AsyncValue } from './validations.js'
-import { isPlain, refuse } from './values.js'
-import { warn, warnOfUnknown } from './warnings.js'
+import { refuse, refuseNativeOption } from './values.js'
+import { warn } from './warnings.js'
 
 export { RecordId } from './record-id.js'
 
@@ -22,15 +22,6 @@ const JSON_AS_BYTES =
 /** Whether a value is bytes that start with `{"` and end with `}`. */
 function looksLikeJson(value: unknown): boolean {
   return Buffer.isBuffer(value) && value[0] === 0x7b && value[1] === 0x22 && value.at(-1) === 0x7d
-}
-
-/** Selects the values of records that have no codec. */
-export interface ValueOptions {
-  /**
-   * Gives times as a `Date`, decimals as a `Decimal`, bytes as a `Buffer` and large integers as a `bigint`, instead of
-   * type labels such as `{ $timestamp: … }`. Default: the client's `native`, which an edition sets.
-   */
-  native?: boolean | undefined
 }
 
 /** A record as the server delivered it. `T` is the type of its codec. */
@@ -47,7 +38,8 @@ export interface ReceivedRecord<T = unknown> {
   readonly type: 'raw' | 'hrecord'
   /**
    * The value that the `codec` decodes on first access. Throws `CodecError` if the codec refuses the record. Without a
-   * codec, it is the object of an HRecord or the bytes of a raw record; see `ValueOptions`.
+   * codec, it is the object of an HRecord or the bytes of a raw record. The object has times as a `Date`, decimals as
+   * a `Decimal`, bytes as a `Buffer` and large integers as a `bigint`.
    */
   readonly value: T
   /** The server's count of deliveries, starting at 1. Undefined for readers, and for servers that do not report it. */
@@ -61,11 +53,11 @@ export interface ReceivedRecord<T = unknown> {
   /** Returns the object of an HRecord, or parses a raw payload as JSON. Prefer `value`, except for JSON text. */
   json(): unknown
   /**
-   * Returns the fields as a row of `client.query`, without the type labels that SQL writes, such as `$numberLong`.
+   * Returns the fields as a row of `client.query`, in which a `DECIMAL` is a string of its digits.
    * Prefer `value`, unless you need exactly the values of a query.
    * Throws `CodecError` unless the record is an HRecord or a JSON object.
    */
-  row(options?: RowOptions): Row
+  row(): Row
   /**
    * Acknowledges the record. Throws if it did not come from a consumer.
    *
@@ -112,7 +104,6 @@ export interface Origin {
   objects: { has(index: number): boolean; create(index: number): unknown } | undefined
   acker: Acker | undefined
   decode: Decoder | undefined
-  isNative: boolean
   deliveryCount: number | undefined
   isLastAttempt: boolean
   delivery: number
@@ -149,9 +140,7 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
     this.json = BatchRecord.#json.bind(this)
   }
 
-  static #json = function json(this: BatchRecord<unknown>, options?: unknown): unknown {
-    if (options !== undefined && isPlain(options))
-      warn('json ignores its options; for native values, call row({ native: true })')
+  static #json = function json(this: BatchRecord<unknown>): unknown {
     const { objects } = this.#origin
     if (objects?.has(this.#index)) return objects.create(this.#index)
     if (!isUtf8(this.payload)) {
@@ -170,7 +159,7 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
     }
     const value = values[this.#index]
     if (value instanceof Undecoded) throw value.error
-    if (this.#origin.isNative && this.#origin.decode === undefined && looksLikeJson(value)) warn(JSON_AS_BYTES)
+    if (this.#origin.decode === undefined && looksLikeJson(value)) warn(JSON_AS_BYTES)
     return value as T
   }
 
@@ -234,11 +223,9 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
     return this.attributes.find((pair) => pair[0] === name)?.[1]
   }
 
-  row(options?: RowOptions): Row {
-    warnOfUnknown('row', options, ['native'])
-    return rowsOf(
-      native(() => binding.payloadRow(this.payload, this.type === 'hrecord', options?.native ?? this.#origin.isNative)),
-    )[0]!
+  row(options?: unknown): Row {
+    refuseNativeOption(options)
+    return rowsOf(native(() => binding.payloadRow(this.payload, this.type === 'hrecord')))[0]!
   }
 
   ack(): void {

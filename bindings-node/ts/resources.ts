@@ -79,7 +79,7 @@ export interface StreamStorage {
   earlierRecordsExpireMs?: number
   /** An explanation for the user, if the holds do not protect all records yet. */
   notice?: string
-  /** Time for which the stream remembers an idempotency key, in seconds, if the server supports such keys. */
+  /** Time for which the stream remembers an idempotency key, in seconds. */
   idempotencyWindowSecs?: number
 }
 

@@ -1,24 +1,14 @@
 /** Parses the rows that `src/row_values.rs` writes. */
 import type { Row } from './resources.js'
-import { readBytes, readDate } from './stored-forms.js'
+import { readDate } from './stored-forms.js'
 import { withJsonForRow } from './to-json.js'
-
-/** Selects the values of rows. */
-export interface RowOptions {
-  /**
-   * Gives a `TIMESTAMP` or `DATE` as a `Date`, a `BYTEA` as a `Buffer`, and every `DECIMAL` as a string of its digits.
-   * An unchanged `Date` keeps its SQL type and its microseconds as a parameter or in an append.
-   * Otherwise, times are ISO 8601 strings and bytes are Base64. Default: the client's `native`, which an edition sets.
-   */
-  native?: boolean | undefined
-}
 
 /** Each function takes the content of a replacement, and the plain JSON value at its place. */
 const NATIVE = {
   bigint: (digits: string): unknown => BigInt(digits),
   number: (text: string): unknown => Number(text),
   string: (digits: string): unknown => digits,
-  bytes: (base64: string): unknown => readBytes(base64),
+  bytes: (base64: string): unknown => Buffer.from(base64, 'base64'),
   date: (milliseconds: number, text: string): unknown => readDate(new Date(milliseconds), text),
 }
 
@@ -40,7 +30,7 @@ export function rowsOf(text: string): Row[] {
   return parse(text, NATIVE)
 }
 
-/** Returns native rows with type labels, as a codec expects them. @internal */
+/** Returns rows with type labels, as a codec expects them. @internal */
 export function labelledRowsOf(text: string): Row[] {
   return parse(text, LABELLED)
 }

@@ -66,9 +66,9 @@ export class Rows<T = Row> implements AsyncIterable<T>, AsyncDisposable {
     options: (QueryOptions & CodecOption<unknown>) | undefined,
   ): PendingRows<T> {
     const start = async () => {
-      const statement = statementOf(client, stored ? 'select' : 'query', sql, params, options)
+      const statement = statementOf(stored ? 'select' : 'query', sql, params, options)
       const inner = await ask<NativeRows>(keepAlive, 'query', statement.limits, (...to) =>
-        client.query(...to, sql, statement.parameters, statement.isNative, stored),
+        client.query(...to, sql, statement.parameters, stored),
       )
       return new Rows<T>(inner, keepAlive, statement)
     }

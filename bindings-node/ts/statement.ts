@@ -1,11 +1,9 @@
 /** What `execute`, `select` and `query` share: their arguments, warnings and codecs. */
 import type { CallOptions } from './calls.js'
 import { conversionsOf, decodeAll, type CodecOption, type Decoder } from './codec.js'
-import type { NativeClient } from './native.js'
 import { parametersText, type QueryParameters } from './parameters.js'
 import type { Row } from './resources.js'
-import type { RowOptions } from './row-values.js'
-import { describe, isPlain, refuse } from './values.js'
+import { describe, isPlain, refuse, refuseNativeOption } from './values.js'
 import { warn, warnOfUnknown } from './warnings.js'
 
 /** A reason why the result of a query may be incomplete or out of date, such as dropped rows or a paused view. */
@@ -22,20 +20,14 @@ export interface QueryWarning {
  * Options of `client.execute`, `client.query` and `client.select`. `timeoutMs` limits all of `execute`, and the start of
  * the others. Aborting `signal` ends a query at any time.
  */
-export interface QueryOptions extends CallOptions, RowOptions {
+export interface QueryOptions extends CallOptions {
   /** Called once for each reason. Default: `process.emitWarning`, with the type `QueryWarning`. */
   onWarning?: ((warning: QueryWarning) => void) | undefined
 }
 
 type Options = QueryOptions & CodecOption<unknown>
 
-const OPTION_NAMES: readonly string[] = [
-  'signal',
-  'timeoutMs',
-  'native',
-  'onWarning',
-  'codec',
-] satisfies (keyof Options)[]
+const OPTION_NAMES: readonly string[] = ['signal', 'timeoutMs', 'onWarning', 'codec'] satisfies (keyof Options)[]
 
 /** Whether the last of two arguments is the options: it has an option's name, and no name of a placeholder. */
 function isOptions(sql: string, argument: unknown): boolean {
@@ -51,6 +43,7 @@ function placeholdersOf(sql: string): string[] {
 function warnOfUnused(sql: string, params: unknown): void {
   if (!isPlain(params)) return
   const [used, names] = [placeholdersOf(sql), Object.keys(params)]
+  if (!used.includes('native')) refuseNativeOption(params)
   const hasParameter = names.some((name) => used.includes(name))
   for (const name of names) {
     if (used.includes(name) || /^\d+$/.test(name) || (hasParameter && !OPTION_NAMES.includes(name))) continue
@@ -68,15 +61,12 @@ function emitWarning({ message, reason }: QueryWarning): void {
 export interface Statement {
   parameters: string
   limits: CallOptions
-  /** Whether the rows keep their types, which a codec needs too. */
-  isNative: boolean
   decode: Decoder | undefined
   onWarning: (warning: QueryWarning) => void
 }
 
 /** Validates the arguments of `call`. Without parameters, the options can take their place. @internal */
 export function statementOf(
-  client: NativeClient,
   call: string,
   sql: string,
   params: QueryParameters | null | undefined,
@@ -90,10 +80,10 @@ export function statementOf(
   if (typeof options !== 'object') throw refuse(`options are an object, not ${describe(options)}`)
   const onWarning = options.onWarning ?? emitWarning
   if (typeof onWarning !== 'function') throw refuse(`onWarning is a function, not ${describe(onWarning)}`)
+  refuseNativeOption(options)
   warnOfUnknown(call, options, OPTION_NAMES)
   const decode = conversionsOf(options.codec)?.decode
-  const isNative = decode !== undefined || (options.native ?? client.hasNativeValues)
-  return { parameters: parametersText(params), limits: options, isNative, decode, onWarning }
+  return { parameters: parametersText(params), limits: options, decode, onWarning }
 }
 
 /** Returns the value or an `Undecoded` for each row with type labels. @internal */

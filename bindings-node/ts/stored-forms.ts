@@ -11,7 +11,6 @@ const SUBMILLISECONDS = /\.\d{3}(\d*[1-9]\d*)/
 
 /** The text of a `DATE`, of a time without a zone, or of a timestamp with more digits than milliseconds. */
 const texts = new WeakMap<Date, { time: number; text: string }>()
-const storedBytes = new WeakSet<object>()
 let count = 0
 
 /** The number of dates that have been given a stored form. */
@@ -78,18 +77,6 @@ export function copyStoredForms(source: unknown, target: unknown): void {
   } else if (!types.isTypedArray(source)) {
     for (const [name, field] of Object.entries(source)) copyStoredForms(field, Reflect.get(target, name))
   }
-}
-
-/** Returns the bytes of a `BYTEA`. A record without a codec stores them as one again. */
-export function readBytes(base64: string): Buffer {
-  const bytes = Buffer.from(base64, 'base64')
-  storedBytes.add(bytes)
-  return bytes
-}
-
-/** Whether a value was read from a `BYTEA`. */
-export function isReadBytes(value: unknown): value is Buffer {
-  return storedBytes.has(value as object)
 }
 
 /** Returns bytes as a typed record stores them. */

@@ -2,9 +2,7 @@
  * Encodes ordinary objects as a protobuf `Struct`, with the same bytes as the core. Reading an object's fields through
  * the native module, or as JSON text, costs several times as much.
  */
-import { types } from 'node:util'
-
-import { exactTextOf, nativeLabelOf } from './stored-forms.js'
+import { nativeLabelOf } from './stored-forms.js'
 import { MAX_BYTES_PER_UNIT, writeUtf8 } from './utf8.js'
 import { isPlain } from './values.js'
 
@@ -56,13 +54,11 @@ class StructEncoder {
   #isBusy = false
   #shapes: Shape[] = []
   #misses = 0
-  #isNative = false
 
-  encode(object: Record<string, unknown>, isNative: boolean): Uint8Array | undefined {
+  encode(object: Record<string, unknown>): Uint8Array | undefined {
     // A getter can append another record.
     if (this.#isBusy) return undefined
     this.#isBusy = true
-    this.#isNative = isNative
     let encoded: Uint8Array | undefined
     try {
       const end = 'toJSON' in object ? DECLINED : this.#fields(this.#start, object, 1)
@@ -117,11 +113,8 @@ class StructEncoder {
 
   #nested(at: number, value: object, depth: number): number {
     if ('toJSON' in value) {
-      const label = this.#isNative ? nativeLabelOf(value) : undefined
-      if (label !== undefined) return typeof label === 'object' ? this.#nested(at, label, depth) : DECLINED
-      const text: unknown =
-        types.isDate(value) && value.toJSON === Date.prototype.toJSON && (exactTextOf(value) ?? value.toJSON())
-      return typeof text === 'string' ? this.#value(at, text, depth) : DECLINED
+      const label = nativeLabelOf(value)
+      return typeof label === 'object' ? this.#nested(at, label, depth) : DECLINED
     }
     const isList = Array.isArray(value)
     let end = DECLINED
@@ -198,8 +191,8 @@ const encoder = new StructEncoder()
 
 /**
  * Encodes an object of JSON values and dates. Returns `undefined` if anything in it must be converted or refused, which
- * `hrecordJson` and the core do. With `isNative`, times, decimals and bytes get their type labels.
+ * `hrecordJson` and the core do. Times, decimals and bytes get their type labels.
  */
-export function encodeStruct(object: Record<string, unknown>, isNative = false): Uint8Array | undefined {
-  return encoder.encode(object, isNative)
+export function encodeStruct(object: Record<string, unknown>): Uint8Array | undefined {
+  return encoder.encode(object)
 }

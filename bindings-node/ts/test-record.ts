@@ -8,13 +8,11 @@ import { binding } from './native.js'
 import { ready, type Attributes } from './outbox.js'
 import { RecordId } from './record-id.js'
 import { BatchRecord, withTraceContext, type Origin, type ReceivedRecord } from './record.js'
-import { isBytes, refuse } from './values.js'
+import { isBytes, refuse, refuseNativeOption } from './values.js'
 import { warnOfUnknown } from './warnings.js'
 
 /** Options of `testRecord`. The `codec` only encodes the payload. */
 export interface TestRecordOptions<T> extends CodecOption<T> {
-  /** Whether `json` and `row` give native values, as with an edition. Default: false. */
-  native?: boolean | undefined
   /** Default: none. */
   key?: string | undefined
   /** Default: none. */
@@ -44,15 +42,10 @@ export interface TestRecord<T> extends ReceivedRecord<T> {
 
 /** Returns a received record with this `value`, to pass to a handler. Throws if the value cannot be stored. */
 export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): TestRecord<T> {
-  const known = ['codec', 'native', 'key', 'attributes', 'id', 'deliveryCount', 'isLastAttempt', 'publishTime']
+  const known = ['codec', 'key', 'attributes', 'id', 'deliveryCount', 'isLastAttempt', 'publishTime']
+  refuseNativeOption(options)
   warnOfUnknown('testRecord', options, known)
-  const {
-    id = new RecordId(0n, 0n, 0),
-    deliveryCount = 1,
-    isLastAttempt = false,
-    publishTime = new Date(),
-    native: isNative = false,
-  } = options
+  const { id = new RecordId(0n, 0n, 0), deliveryCount = 1, isLastAttempt = false, publishTime = new Date() } = options
   const conversions = conversionsOf(options.codec)
   const isRaw = conversions === undefined && (typeof value === 'string' || isBytes(value))
   const stored = isRaw ? value : (conversions?.store ?? withLabels)(value)
@@ -69,9 +62,8 @@ export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): Tes
   const origin: Origin = {
     objects: {
       has: () => hrecord,
-      create: () => (isNative && !conversions ? nativeRecordOf(JSON.parse(json)) : JSON.parse(json)),
+      create: () => (conversions ? JSON.parse(json) : nativeRecordOf(JSON.parse(json))),
     },
-    isNative,
     acker: {
       ack: () => settlements.push({ action: 'ack' }),
       nack: (_ids, _delivery, delayMs) => settlements.push({ action: 'nack', delayMs }),

@@ -19,7 +19,7 @@ export interface ServerOptions {
   port?: number | undefined
   /** The data folder, which is kept when the server stops. Default: a temporary folder. */
   dataDir?: string | undefined
-  /** The edition of the server's own flags. Each client chooses its edition in `connect`. Default: none. */
+  /** @hidden */
   edition?: number | undefined
   /** Additional flags for `hstream-server`, such as `['--nodes', '3']`. */
   args?: readonly string[] | undefined
@@ -39,11 +39,12 @@ const ADVICE =
  * The server exits on `stop` or with this process, even after a crash. It does not keep this process alive.
  */
 export async function startServer(options: ServerOptions = {}): Promise<Server> {
-  warnOfUnknown('startServer', options, ['port', 'dataDir', 'edition', 'args', 'binary'])
+  const { edition, ...others } = options
+  warnOfUnknown('startServer', others, ['port', 'dataDir', 'args', 'binary'])
   const binary = options.binary ?? findBinary()
   const args = ['--for-tests', '--port', String(options.port ?? 0)]
   if (options.dataDir !== undefined) args.push('--data-dir', options.dataDir)
-  if (options.edition !== undefined) args.push('--edition', String(options.edition))
+  if (edition !== undefined) args.push('--edition', String(edition))
   const supervisor = new Supervisor(binary, [...args, ...(options.args ?? [])])
   return new Server(supervisor, await supervisor.answer())
 }

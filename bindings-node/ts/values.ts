@@ -88,6 +88,12 @@ export function refuse(message: string): InvalidArgumentError {
   return new InvalidArgumentError(message, { kind: 'invalid_argument' })
 }
 
+/** Refuses `native` in a call that would otherwise ignore it, because its caller may expect other values. */
+export function refuseNativeOption(options: unknown): void {
+  if (!isPlain(options) || options['native'] === undefined) return
+  throw refuse('there is no option "native", because times, decimals and bytes always keep their types; remove it')
+}
+
 /** Serialises options or arguments as JSON. Ids, times and bytes become strings. Null selects the default. */
 export function toText(values: object | null | undefined): string {
   if (values === undefined || values === null) return '{}'

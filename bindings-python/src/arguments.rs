@@ -2,7 +2,7 @@
 
 use crate::{
     codec::Codec, dict_encoder, durations::Timedelta, errors, exact::exact, gate, hrecord::HRecord, keys,
-    listener, position::StreamPosition, record::ReceivedRecord, record_id, utf8, value_form::ValueForm,
+    listener, position::StreamPosition, record::ReceivedRecord, record_id, typed_encoder::ExactDoubles, utf8,
 };
 use hstreamdb::{
     Error, ErrorKind, OptionValue, PayloadKind, RecordBatch,
@@ -37,11 +37,7 @@ pub fn apply<B>(
 
 /// Returns the exception for arguments that the core rejects, with the Python spelling of names.
 pub fn refusal(py: Python<'_>, error: &Error) -> PyErr {
-    let text = error
-        .message()
-        .replace("options are from,", "options are from_,")
-        .replace("if_not_exists", "exist_ok");
-    let text = text.replace("the table of statistics", "stat_table()");
+    let text = error.message().replace("options are from,", "options are from_,");
     errors::raise(py, &error.clone().with_message(text))
 }
 
@@ -50,8 +46,6 @@ pub fn option(name: &Bound<'_, PyAny>, value: &Bound<'_, PyAny>) -> PyResult<Opt
     let name: String = name.extract()?;
     // Python keywords have a trailing underscore, as in `from_`.
     let name = name.strip_suffix('_').unwrap_or(&name);
-    // The name that `os.makedirs` uses.
-    let name = if name == "exist_ok" { "if_not_exists" } else { name };
     if !value.is_none() {
         return Ok(Some((name.to_owned(), option_value(name, value)?)));
     }
@@ -149,7 +143,7 @@ fn option_value(name: &str, value: &Bound<'_, PyAny>) -> PyResult<Value> {
 fn no_option(name: &str, value: &Bound<'_, PyAny>) -> PyErr {
     let given = value.get_type().name().map_or_else(|_| "something else".into(), |name| name.to_string());
     PyTypeError::new_err(format!(
-        "option {name}: expected bool, int, float, str, bytes, dict, list, path, timedelta or datetime, got {given}"
+        "option {name}: expected bool, int, float, str, bytes, dict, path, timedelta or datetime, got {given}"
     ))
 }
 
@@ -197,7 +191,7 @@ fn text_pair(value: &Bound<'_, PyAny>) -> Option<(String, String)> {
 /// received record keeps its kind, and also its key and attributes unless they are overridden. A codec encodes
 /// everything except received records.
 fn with_view<R>(
-    form: &ValueForm,
+    codec: Option<&Codec>,
     key: Option<&str>,
     payload: &Bound<'_, PyAny>,
     attributes: Option<&[(String, String)]>,
@@ -208,7 +202,7 @@ fn with_view<R>(
         ..RecordView::raw(key.unwrap_or_default(), &[])
     };
     let structured = RecordView { kind: PayloadKind::HRecord, ..raw };
-    if let Some(codec) = &form.codec
+    if let Some(codec) = codec
         && !payload.is_exact_instance_of::<ReceivedRecord>()
     {
         return codec.encode(payload, |kind, payload| take(RecordView { payload, kind, ..raw }));
@@ -217,7 +211,9 @@ fn with_view<R>(
     if let Some(bytes) = exact::<PyBytes>(payload) {
         Ok(take(RecordView { payload: bytes.as_bytes(), ..raw }))
     } else if payload.is_exact_instance_of::<PyDict>() || payload.is_instance_of::<PyDict>() {
-        dict_encoder::with_payload(payload, form.native, |payload| take(RecordView { payload, ..structured }))
+        dict_encoder::with_payload(payload, ExactDoubles::Labelled, |payload| {
+            take(RecordView { payload, ..structured })
+        })
     } else if let Ok(text) = payload.cast::<PyString>() {
         Ok(take(RecordView { payload: text.encode_utf8()?.as_bytes(), ..raw }))
     } else if let Ok(received) = payload.cast_exact::<ReceivedRecord>() {
@@ -256,13 +252,13 @@ fn wrong_payload(payload: &Bound<'_, PyAny>) -> PyErr {
         String::new()
     };
     PyTypeError::new_err(format!(
-        "payload: expected bytes, bytearray, memoryview, str, dict, HRecord or ReceivedRecord, got {given}{advice}"
+        "payload: expected bytes, bytearray, memoryview, str, dict or ReceivedRecord, got {given}{advice}"
     ))
 }
 
 /// Passes a single record to `take`, without copying it.
 pub fn with_single<R>(
-    form: &ValueForm,
+    codec: Option<&Codec>,
     payload: &Bound<'_, PyAny>,
     key: Option<&Bound<'_, PyAny>>,
     attributes_of: Option<&Bound<'_, PyAny>>,
@@ -272,17 +268,17 @@ pub fn with_single<R>(
     let attributes = attributes(attributes_of)?;
     let key = key.map(keys::text_of).transpose()?;
     let key = key.as_ref().map(utf8::of).transpose()?;
-    with_view(form, key.as_deref(), payload, attributes.as_deref(), take)?
+    with_view(codec, key.as_deref(), payload, attributes.as_deref(), take)?
 }
 
 /// The batch of a single record.
 pub fn single(
-    form: &ValueForm,
+    codec: Option<&Codec>,
     payload: &Bound<'_, PyAny>,
     key: Option<&Bound<'_, PyAny>>,
     attributes: Option<&Bound<'_, PyAny>>,
 ) -> PyResult<RecordBatch> {
-    with_single(form, payload, key, attributes, |view| Ok(std::iter::once(view).collect()))
+    with_single(codec, payload, key, attributes, |view| Ok(std::iter::once(view).collect()))
 }
 
 /// The keys of `append_many`: none, one for all, or one per record.
@@ -342,7 +338,7 @@ impl Attributes {
 
 /// Builds the columnar batch of `append_many`.
 pub fn batch(
-    form: &ValueForm,
+    codec: Option<&Codec>,
     payloads: &Bound<'_, PyAny>,
     keys: Option<&Bound<'_, PyAny>>,
     attributes: Option<&Bound<'_, PyAny>>,
@@ -376,7 +372,7 @@ pub fn batch(
             },
         };
         let mut push = |key: Option<&str>| {
-            with_view(form, key, &payload, attributes, |view| batch.push_view(view))
+            with_view(codec, key, &payload, attributes, |view| batch.push_view(view))
                 .inspect_err(|error| errors::name_item(py, error, index))
         };
         match &keys {

@@ -1,12 +1,12 @@
 //! `ReceivedBatch`: a lazily decoded batch, with access by column or by record.
 
 use crate::{
+    codec::Codec,
     dict_decoder::DictDecoder,
     errors, gate,
     record::{Keys, ReceivedRecord, Settler, attributes_of},
     record_id, row_values,
     settlement::Settlement,
-    value_form::ValueForm,
 };
 use hstreamdb::{
     Acker,
@@ -36,7 +36,7 @@ pub struct ReceivedBatch {
     inner: hstreamdb::ReceivedBatch,
     /// Set for a consumer's batch. It does not keep the consumer attached, because a batch can live indefinitely.
     acker: Option<Acker>,
-    form: ValueForm,
+    codec: Option<Codec>,
     records: PyOnceLock<Py<PyList>>,
     /// The records of a batch that a test constructed. Each has its own codec and outcome.
     constructed: Option<Vec<Py<ReceivedRecord>>>,
@@ -44,24 +44,16 @@ pub struct ReceivedBatch {
 
 impl ReceivedBatch {
     /// Wraps a batch. Acks go to `acker`.
-    pub fn new(inner: hstreamdb::ReceivedBatch, acker: Option<Acker>, form: ValueForm) -> Self {
-        ReceivedBatch { inner, acker, form, records: PyOnceLock::new(), constructed: None }
+    pub fn new(inner: hstreamdb::ReceivedBatch, acker: Option<Acker>, codec: Option<Codec>) -> Self {
+        ReceivedBatch { inner, acker, codec, records: PyOnceLock::new(), constructed: None }
     }
 
     /// Creates a batch that no server has delivered.
-    pub fn constructed(
-        py: Python<'_>,
-        records: Vec<Bound<'_, ReceivedRecord>>,
-        native: bool,
-    ) -> PyResult<Self> {
+    pub fn constructed(py: Python<'_>, records: Vec<Bound<'_, ReceivedRecord>>) -> PyResult<Self> {
         let copies: Vec<_> = records.iter().map(|record| record.get().inner().clone()).collect();
         let count = records.first().and_then(|record| record.get().delivery_count());
         let inner = hstreamdb::ReceivedBatch::from_records(&copies, count);
-        let batch = ReceivedBatch::new(
-            inner.map_err(|error| errors::raise(py, &error))?,
-            None,
-            ValueForm { codec: None, native },
-        );
+        let batch = ReceivedBatch::new(inner.map_err(|error| errors::raise(py, &error))?, None, None);
         Ok(ReceivedBatch { constructed: Some(records.into_iter().map(Bound::unbind).collect()), ..batch })
     }
 
@@ -109,7 +101,7 @@ impl ReceivedBatch {
             let records: Vec<_> = decoded
                 .into_iter()
                 .map(|record| {
-                    let record = ReceivedRecord::new(record, settler(), self.form.clone(), count);
+                    let record = ReceivedRecord::new(record, settler(), self.codec.clone(), count);
                     Py::new(py, record.with_last_attempt(is_last))
                 })
                 .collect::<PyResult<_>>()?;
@@ -153,30 +145,25 @@ impl ReceivedBatch {
     }
 
     /// Returns `ReceivedRecord.value` of every record.
-    #[pyo3(signature = (*, native = None))]
-    fn values<'py>(&self, py: Python<'py>, native: Option<bool>) -> PyResult<Bound<'py, PyList>> {
+    fn values<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
         if let Some(records) = &self.constructed {
-            return column(py, records.iter().map(|record| record.get().value(py, native)));
+            return column(py, records.iter().map(|record| record.get().value(py)));
         }
         let content = self.content(py)?;
         let mut decoder = DictDecoder::new(py);
         let value = |(record, id): (&RecordLocation, &hstreamdb::RecordId)| {
             let payload = content.payload_of(record);
-            match &self.form.codec {
+            match &self.codec {
                 Some(codec) => codec.decode(&mut decoder, *id, record.kind(), payload),
-                None => {
-                    self.form.check_raw(py, record.kind(), payload);
-                    decoder.value(*id, record.kind(), payload, native.unwrap_or(self.form.native))
-                }
+                None => decoder.value(*id, record.kind(), payload),
             }
         };
         column(py, content.records().iter().zip(self.inner.ids()).map(value))
     }
 
     /// Returns `ReceivedRecord.row` of every record.
-    #[pyo3(signature = (*, native = None))]
-    fn rows<'py>(&self, py: Python<'py>, native: Option<bool>) -> PyResult<Bound<'py, PyAny>> {
-        row_values::list_of(py, std::slice::from_ref(&self.inner), native.unwrap_or(self.form.native))
+    fn rows<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        row_values::list_of(py, std::slice::from_ref(&self.inner))
     }
 
     /// Id of the shard that holds the first record. Without batch limits, it holds all of them.

@@ -2,48 +2,30 @@
 //!
 //! This is the only difference between the handles of `hstreamdb` and `hstreamdb.sync`.
 
-use crate::{
-    blocking, bridge, codec::Codec, errors, gate, process, runtime, tracer::Tracer, value_form::ValueForm,
-};
+use crate::{blocking, bridge, errors, gate, process, runtime, tracer::Tracer};
 use hstreamdb::bindings::Runtime;
 use pyo3::prelude::*;
 use std::sync::Arc;
 
-/// The runtime, waiting mode, option `native` and tracer of a client, shared by all its handles.
+/// The runtime, waiting mode and tracer of a client, shared by all its handles.
 #[derive(Clone)]
 pub struct Caller {
     runtime: Arc<Runtime>,
     /// The process that owns the runtime.
     process: u32,
     blocking: bool,
-    native: bool,
     tracer: Option<Tracer>,
 }
 
 impl Caller {
     /// Creates a caller on this process's runtime.
     pub fn new(py: Python<'_>, blocking: bool, tracer: Option<Tracer>) -> PyResult<Self> {
-        Ok(Caller { runtime: runtime::get(py)?, process: process::id(), blocking, native: false, tracer })
+        Ok(Caller { runtime: runtime::get(py)?, process: process::id(), blocking, tracer })
     }
 
     /// Creates the caller that replaces this one in a forked child.
     pub fn after_fork(&self, py: Python<'_>) -> PyResult<Self> {
         Caller::new(py, self.blocking, self.tracer.as_ref().map(|tracer| tracer.after_fork(py)))
-    }
-
-    /// Sets the option `native`, which the core resolves.
-    pub fn with_native(self, native: bool) -> Self {
-        Caller { native, ..self }
-    }
-
-    /// The client's option `native`.
-    pub fn is_native(&self) -> bool {
-        self.native
-    }
-
-    /// Reads a call's arguments `codec` and `native`.
-    pub fn form(&self, codec: Option<&Bound<'_, PyAny>>, native: Option<bool>) -> PyResult<ValueForm> {
-        Ok(ValueForm { codec: Codec::of(codec)?, native: native.unwrap_or(self.native) })
     }
 
     /// The tracer, if the option `tracing` is on.

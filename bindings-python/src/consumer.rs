@@ -5,6 +5,7 @@ use crate::{
     batch::ReceivedBatch,
     caller::Caller,
     cancel_safe::{self, PendingBatches},
+    codec::Codec,
     consumer_slot::ConsumerSlot,
     durations::{self, Seconds},
     errors, exit,
@@ -15,7 +16,6 @@ use crate::{
     record_id, reports,
     run::Run,
     settlement::Settlement,
-    value_form::ValueForm,
 };
 use hstreamdb::{
     Consumer as CoreConsumer, ConsumerBuilder, ConsumerEvent, RunOptions, StopReport, bindings::CancelSafe,
@@ -43,7 +43,7 @@ pub struct ConsumerBase {
     returned: ForkGuard<Arc<PendingBatches>>,
     caller: Caller,
     subscription: String,
-    form: ValueForm,
+    codec: Option<Codec>,
     on_event: Callback,
 }
 
@@ -74,7 +74,7 @@ impl ConsumerBase {
         builder: ConsumerBuilder,
         caller: &Caller,
         subscription: &str,
-        form: ValueForm,
+        codec: Option<Codec>,
         on_event: Option<Py<PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let base = ConsumerBase {
@@ -82,7 +82,7 @@ impl ConsumerBase {
             returned: ForkGuard::new(Arc::default()),
             caller: caller.clone(),
             subscription: subscription.to_owned(),
-            form,
+            codec,
             on_event: Callback::new(on_event),
         };
         handle::make(py, base, caller, Consumer, SyncConsumer)
@@ -107,13 +107,13 @@ impl ConsumerBase {
         let acker = delivery_source.source().acker();
         let limit = durations::time_limit(timeout)?;
         let subscription = self.subscription.clone();
-        let form = self.form.clone();
+        let codec = self.codec.clone();
         let next = async move {
             cancel_safe::within(limit, "consume", subscription, delivery_source.next_within(limit)).await
         };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
             Some(batch) => {
-                ReceivedBatch::new(batch.clone(), Some(acker.for_batch(batch)), form).into_py_any(py)
+                ReceivedBatch::new(batch.clone(), Some(acker.for_batch(batch)), codec).into_py_any(py)
             }
             None => at_end(py),
         })
@@ -181,12 +181,6 @@ impl ConsumerBase {
     #[getter]
     fn state(&self, py: Python<'_>) -> PyResult<&'static str> {
         Ok(self.core(py)?.state().name())
-    }
-
-    /// Whether failed records are nacked unless an option says otherwise.
-    fn _nacks_by_default(&self, py: Python<'_>) -> bool {
-        let Ok(consumer) = self.core(py) else { return false };
-        gate::detach(py, || hstreamdb::bindings::handlers::nacks_by_default(&consumer))
     }
 
     /// The consumer's counters, as `ConsumerStats`.
@@ -262,7 +256,7 @@ impl ConsumerBase {
         let consumer = self.core(py)?;
         let run_options = arguments::apply(py, RunOptions::new(), options, RunOptions::set)?;
         exit::detach_at_exit(py, &self.slot);
-        Run::new(py, consumer, run_options, records, self.form.clone(), &self.caller)
+        Run::new(py, consumer, run_options, records, self.codec.clone(), &self.caller)
     }
 
     #[getter]

@@ -33,11 +33,17 @@ static IDLE: Mutex<[Option<Box<State>>; IDLE_STATES]> = Mutex::new([const { None
 /// Without the GIL, threads decode at the same time.
 const IDLE_STATES: usize = if cfg!(Py_GIL_DISABLED) { 16 } else { 1 };
 
-static LABELS: Advice = Advice::new(
-    "a record was read with type labels, such as {\"$timestamp\": ...}, in place of its times, decimals, bytes or \
-     large integers; to get the values, connect with an edition, or use value(native=True), values(native=True) or \
-     codec=dict. record.json() returns the labels without this warning",
+static JSON_AS_BYTES: Advice = Advice::new(
+    "value() returns bytes for a record that was appended as JSON text; use record.json() to parse it, or append the \
+     dict itself. record.payload returns the bytes without this warning",
 );
+
+/// Warns a program that is about to get a JSON object as bytes.
+pub fn check_raw(py: Python<'_>, payload: &[u8]) {
+    if matches!(payload, [b'{', b'"', .., b'}']) {
+        JSON_AS_BYTES.give(py);
+    }
+}
 
 #[derive(Default)]
 struct State {
@@ -51,8 +57,6 @@ enum Form {
     /// JSON values, with whole numbers as integers.
     #[default]
     Plain,
-    /// Like `Plain`, with a warning about the first type label.
-    Watched,
     /// JSON values, with all numbers as floats.
     FloatsOnly,
     /// The values of `row_values::object_of`, without type labels.
@@ -98,38 +102,27 @@ impl<'py> DictDecoder<'py> {
 
     /// Returns the dict of a payload. Raises `CodecError`, with the id, if the payload is malformed.
     pub fn dict(&mut self, id: RecordId, payload: &[u8]) -> PyResult<Bound<'py, PyAny>> {
-        self.dict_in(self.form, id, payload)
-    }
-
-    fn dict_in(&mut self, form: Form, id: RecordId, payload: &[u8]) -> PyResult<Bound<'py, PyAny>> {
         let py = self.py;
         let _staying = gate::stay(py);
-        let dict = self.with_state(form, payload, |State { wire, objects }| {
+        let dict = self.with_state(self.form, payload, |State { wire, objects }| {
             wire.decode(id, payload, |tokens| objects.record(py, &mut tokens.iter()))
         });
         dict.map_err(|error| errors::raise(py, &error))?
     }
 
     /// Returns a record's value without a codec: bytes for a raw record, and a dict for a structured one.
-    pub fn value(
-        &mut self,
-        id: RecordId,
-        kind: PayloadKind,
-        payload: &[u8],
-        native: bool,
-    ) -> PyResult<Bound<'py, PyAny>> {
+    pub fn value(&mut self, id: RecordId, kind: PayloadKind, payload: &[u8]) -> PyResult<Bound<'py, PyAny>> {
         let py = self.py;
         match kind {
-            PayloadKind::Raw => Ok(PyBytes::new(py, payload).into_any()),
-            PayloadKind::HRecord if native => {
+            PayloadKind::Raw => {
+                check_raw(py, payload);
+                Ok(PyBytes::new(py, payload).into_any())
+            }
+            PayloadKind::HRecord => {
                 let _staying = gate::stay(py);
                 let dict = self.native_dict(kind, payload);
                 dict.map_err(|error| errors::raise(py, &error.with_resource(format!("record {id}"))))?
             }
-            PayloadKind::HRecord if self.form == Form::Plain && !LABELS.is_given() => {
-                self.dict_in(Form::Watched, id, payload)
-            }
-            PayloadKind::HRecord => self.dict(id, payload),
         }
     }
 
@@ -254,7 +247,6 @@ impl Objects {
         }
         let is_float =
             |magnitude| self.form == Form::FloatsOnly || (is_native && magnitude > MAX_EXACT_INTEGER);
-        let mut unread = tokens.clone();
         match tokens.next().copied() {
             Some(Token::Text(text) | Token::Name(text)) => text.into_bound_py_any(py),
             // The integers were stored as floats, so these casts are exact.
@@ -266,12 +258,7 @@ impl Objects {
             Some(Token::Unsigned(number)) => number.into_bound_py_any(py),
             Some(Token::Float(number)) => number.into_bound_py_any(py),
             Some(Token::Bool(truth)) => truth.into_bound_py_any(py),
-            Some(Token::Object(count)) => {
-                if self.form == Form::Watched && labels::take(&mut unread).is_some() {
-                    LABELS.give(py);
-                }
-                self.object(py, count, tokens)
-            }
+            Some(Token::Object(count)) => self.object(py, count, tokens),
             Some(Token::List(count)) => {
                 let list = PyList::empty(py);
                 for _ in 0..count {

@@ -51,15 +51,19 @@ pub fn finish<R>(encoder: Box<StructEncoder>, take: impl FnOnce(&[u8]) -> R) -> 
     taken
 }
 
-/// Encodes a dict and passes the payload to `take`. With `native`, the program expects its types back.
-pub fn with_payload<R>(dict: &Bound<'_, PyAny>, native: bool, take: impl FnOnce(&[u8]) -> R) -> PyResult<R> {
+/// Encodes a dict and passes the payload to `take`.
+pub fn with_payload<R>(
+    dict: &Bound<'_, PyAny>,
+    exact_doubles: ExactDoubles,
+    take: impl FnOnce(&[u8]) -> R,
+) -> PyResult<R> {
     if let Ok(dict) = dict.cast_exact::<PyDict>() {
         let mut encoder = take_encoder();
         if write_dict(&mut encoder, dict).is_some() {
             return Ok(finish(encoder, take));
         }
     }
-    Ok(finish(write_any_values(dict.cast()?, native)?, take))
+    Ok(finish(write_any_values(dict.cast()?, exact_doubles)?, take))
 }
 
 /// Returns `None` if the dict needs the general path.
@@ -123,14 +127,14 @@ fn write_list<'py>(
     Some(())
 }
 
-fn write_any_values(dict: &Bound<'_, PyDict>, native: bool) -> PyResult<Box<StructEncoder>> {
+fn write_any_values(dict: &Bound<'_, PyDict>, exact_doubles: ExactDoubles) -> PyResult<Box<StructEncoder>> {
     let py = dict.py();
     let _staying = gate::stay(py);
     let mut encoder = take_encoder();
-    let exact_doubles = if native { ExactDoubles::Labelled } else { ExactDoubles::Plain };
     match typed_encoder::write_record(&mut encoder, dict, exact_doubles) {
         Ok(has_naive_time) => {
-            if native && has_naive_time {
+            // The advice does not apply to the upstream API.
+            if has_naive_time && exact_doubles == ExactDoubles::Labelled {
                 NAIVE_TIME.give(py);
             }
             Ok(encoder)

@@ -1,7 +1,7 @@
 //! Hooks for interpreter exit and `fork`.
 
 use crate::{consumer_slot::ConsumerSlot, gate, lock::lock, logs, query_start, runtime, unseen, unsent};
-use hstreamdb::bindings::{WeakProducer, handlers::leave_at_exit};
+use hstreamdb::bindings::handlers::leave_at_exit;
 use pyo3::prelude::*;
 use std::{
     sync::{Arc, Mutex, Weak},
@@ -36,7 +36,7 @@ pub fn _at_exit(py: Python<'_>) {
     query_start::log_unread_errors(py);
     logs::flush(py);
     detach_consumers(py);
-    unsent::send(py, WeakProducer::flushes_at_exit);
+    unsent::send(py);
     // This fails the records that producers have not sent, so their report follows.
     runtime::stop(py);
     unseen::log_all(py);

@@ -56,14 +56,14 @@ impl HandlerCall {
         worker: Arc<Worker>,
         (work, context): Call,
     ) -> PyResult<Self> {
-        let form = run.form.clone();
+        let codec = run.codec.clone();
         let work = match work {
             Work::Batch(batch) => {
-                ReceivedBatch::new(batch, Some(context.acker().clone()), form).into_py_any(py)?
+                ReceivedBatch::new(batch, Some(context.acker().clone()), codec).into_py_any(py)?
             }
             Work::Record(record) => {
                 let settler = Settler::Call(ForkGuard::new(context.clone()));
-                ReceivedRecord::new(record, settler, form, context.delivery_count())
+                ReceivedRecord::new(record, settler, codec, context.delivery_count())
                     .with_last_attempt(context.is_last_attempt())
                     .into_py_any(py)?
             }

@@ -1,25 +1,16 @@
-//! Encoding and decoding of structured records.
+//! Encoded structured records, and the keys of numbers.
 
-use crate::{dict_decoder::DictDecoder, dict_encoder::with_payload};
-use hstreamdb::RecordId;
+use crate::{dict_encoder::with_payload, typed_encoder::ExactDoubles};
 use pyo3::{
     prelude::*,
     types::{PyBytes, PyDict},
 };
 use std::borrow::Cow;
 
-/// An encoded structured record, which can be appended like a dict.
+/// A structured record as the upstream API encodes it, which can be appended like a dict.
 ///
-/// Create it from a dict, from the result of `hrecord_encode`, or from the payload of a received structured record.
-/// `len()` is its size in bytes.
-///
-/// >>> from hstreamdb import HRecord, hrecord_encode
-/// >>> record = HRecord({"a": 1})
-/// >>> bytes(record) == hrecord_encode({"a": 1})
-/// True
-/// >>> len(HRecord(bytes(record))) == len(record)
-/// True
-#[pyclass(frozen, module = "hstreamdb")]
+/// Create it from a dict, or from an encoded payload. An integer that a double represents exactly has no type label.
+#[pyclass(frozen, module = "hstreamdb._native")]
 pub struct HRecord(Vec<u8>);
 
 impl HRecord {
@@ -31,13 +22,13 @@ impl HRecord {
 
 #[pymethods]
 impl HRecord {
-    /// Raises `InvalidArgumentError` if the dict cannot be encoded.
+    /// Raises `TypeError` or `InvalidArgumentError`, with the name of the field, if the dict cannot be stored.
     #[new]
     fn new(value: &Bound<'_, PyAny>) -> PyResult<Self> {
         if let Ok(encoded) = value.cast::<PyBytes>() {
             return Ok(HRecord(encoded.as_bytes().to_vec()));
         }
-        with_payload(value.cast::<PyDict>()?, false, |payload| HRecord(payload.to_vec()))
+        with_payload(value.cast::<PyDict>()?, ExactDoubles::Plain, |payload| HRecord(payload.to_vec()))
     }
 
     fn __bytes__<'py>(&self, py: Python<'py>) -> Bound<'py, PyBytes> {
@@ -51,22 +42,6 @@ impl HRecord {
     fn __repr__(&self) -> String {
         format!("<HRecord of {} bytes>", self.0.len())
     }
-}
-
-/// Encodes a dict as a structured record. Times, decimals, bytes and large integers get type labels.
-///
-/// Raises `TypeError` or `InvalidArgumentError`, with the name of the field, if the dict cannot be stored.
-#[pyfunction]
-pub fn hrecord_encode<'py>(py: Python<'py>, value: &Bound<'py, PyDict>) -> PyResult<Bound<'py, PyBytes>> {
-    with_payload(value, false, |payload| PyBytes::new(py, payload))
-}
-
-/// Decodes the result of `hrecord_encode`, or the payload of a received structured record, to a dict.
-///
-/// Raises `CodecError` if the bytes are not a structured record.
-#[pyfunction]
-pub fn hrecord_decode<'py>(py: Python<'py>, encoded: &[u8]) -> PyResult<Bound<'py, PyAny>> {
-    DictDecoder::new(py).dict(RecordId { shard_id: 0, batch_id: 0, batch_index: 0 }, encoded)
 }
 
 /// Returns the canonical partition key of a number: `7.0` becomes `7`.

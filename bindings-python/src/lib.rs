@@ -79,7 +79,6 @@ mod typed_encoder;
 mod unseen;
 mod unsent;
 mod utf8;
-mod value_form;
 
 use pyo3::prelude::*;
 
@@ -97,8 +96,8 @@ mod _native {
         coroutine_method::CoroutineMethod,
         events::{Events, SyncEvents},
         handler_context::HandlerContext,
-        hrecord::{_number_key, HRecord, hrecord_decode, hrecord_encode},
-        options::{metric_table, option_table, plain_row, stat_table},
+        hrecord::{_number_key, HRecord},
+        options::option_table,
         polled_reader::{PolledReader, SyncPolledReader},
         position::StreamPosition,
         producer::{Producer, SyncProducer},

@@ -69,12 +69,10 @@ impl PolledReaderBase {
 
     fn pull<'py>(&self, py: Python<'py>, max_batches: u32) -> PyResult<Bound<'py, PyAny>> {
         let delivery_source = self.delivery_source(py)?;
-        let form = self.caller.form(None, None)?;
         let some = async move { Ok(delivery_source.read(max_batches).await) };
         cancel_safe::pull(py, &self.caller, &self.returned, some, move |py, batches| {
-            let batches = batches
-                .iter()
-                .map(|batch| Py::new(py, ReceivedBatch::new(batch.clone(), None, form.clone())));
+            let batches =
+                batches.iter().map(|batch| Py::new(py, ReceivedBatch::new(batch.clone(), None, None)));
             PyList::new(py, batches.collect::<PyResult<Vec<_>>>()?)?.into_py_any(py)
         })
     }

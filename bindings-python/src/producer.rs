@@ -6,6 +6,7 @@ use crate::{
     blocking::ResultSlot,
     bridge::Promise,
     caller::Caller,
+    codec::Codec,
     durations::{self, Seconds},
     errors,
     fork_guard::ForkGuard,
@@ -20,7 +21,6 @@ use crate::{
     tracer::Append,
     unseen::Failures,
     unsent,
-    value_form::ValueForm,
 };
 use hstreamdb::bindings::declared::{TargetLookup, target_lookup};
 use hstreamdb::{
@@ -50,7 +50,7 @@ pub struct ProducerBase {
     pub(crate) caller: Caller,
     pub(crate) stream: String,
     pub(crate) declaration: ForkGuard<Arc<TargetLookup>>,
-    form: ValueForm,
+    codec: Option<Codec>,
     on_batch: Callback,
     /// Calls `on_batch`. Set when the producer opens.
     listener: OnceLock<Listener>,
@@ -100,7 +100,7 @@ impl ProducerBase {
         client: &hstreamdb::Client,
         caller: &Caller,
         stream: &str,
-        form: ValueForm,
+        codec: Option<Codec>,
         on_batch: Option<Py<PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let slot = Arc::new(LazyHandle::new("producer", "open", caller, builder));
@@ -110,7 +110,7 @@ impl ProducerBase {
             caller: caller.clone(),
             stream: stream.to_owned(),
             declaration: ForkGuard::new(Arc::new(target_lookup(client, stream))),
-            form,
+            codec,
             on_batch: Callback::new(on_batch),
             listener: OnceLock::new(),
             opened: ForkGuard::new(OnceLock::new()),
@@ -413,7 +413,7 @@ impl ProducerBase {
     ) -> PyResult<Bound<'py, PyAny>> {
         let sequence = self.sequence(sequence)?;
         let annotations = Annotations { idempotency_key, deliver_at, delay };
-        arguments::with_single(&self.form, payload, key, attributes, |record| {
+        arguments::with_single(self.codec.as_ref(), payload, key, attributes, |record| {
             append_loop::begin(py);
             self.submit(py, Single::new(record, sequence, annotations)?, self.core_ref(py)?, append_loop::end)
         })
@@ -436,7 +436,7 @@ impl ProducerBase {
         deliver_at: Option<&Bound<'py, PyAny>>,
         delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::single(&self.form, payload, key, attributes)?;
+        let batch = arguments::single(self.codec.as_ref(), payload, key, attributes)?;
         let batch = Annotations { idempotency_key, deliver_at, delay }.for_one(batch)?;
         let batch = batch.with_sequences(self.sequence(sequence)?);
         let producer = self.core(py)?;
@@ -482,7 +482,7 @@ impl ProducerBase {
         deliver_at: Option<&Bound<'py, PyAny>>,
         delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::batch(&self.form, payloads, keys, attributes);
+        let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes);
         let annotations = Annotations { idempotency_key: idempotency_keys, deliver_at, delay };
         let batch = self.completed(batch, sequences, annotations)?;
         self.submit(py, batch, &self.core_for(payloads)?, all_ids)
@@ -512,29 +512,28 @@ impl ProducerBase {
         self.caller.call_none(py, async move { producer.flush_shard(shard_id).await })
     }
 
-    /// Appends records and waits only until the buffer accepts them. `on_batch` reports the outcome.
+    /// Internal: whether `_post` can take the records of several calls. Otherwise one misfit would fail all of them.
+    fn _merges_calls(&self, py: Python<'_>) -> PyResult<bool> {
+        let producer = self.core(py)?;
+        Ok(gate::detach(py, || producer.for_merged_calls().is_some()))
+    }
+
+    /// Internal: appends records and waits only until the buffer accepts them. `on_batch` reports the outcome.
     ///
     /// `tag` is a non-zero number that identifies these records in `BatchReport.parts`. A record that joins no batch
-    /// gets its own report. The other arguments are as for `append_many`.
+    /// gets its own report.
     ///
     /// Raises `OverloadedError`, `ClosedError`, or `InvalidArgumentError` for a record that exceeds the flow-control
     /// limit. A failed call is partly appended only if its total size exceeds that limit; `on_batch` reports that part.
-    #[pyo3(signature = (payloads, keys = None, attributes = None, *, tag = 0, sequences = None, idempotency_keys = None, deliver_at = None, delay = None))]
-    fn post<'py>(
+    #[pyo3(signature = (payloads, keys = None, *, tag))]
+    fn _post<'py>(
         &self,
         py: Python<'py>,
         payloads: &Bound<'py, PyAny>,
         keys: Option<&Bound<'py, PyAny>>,
-        attributes: Option<&Bound<'py, PyAny>>,
         tag: u64,
-        sequences: Option<&Bound<'py, PyAny>>,
-        idempotency_keys: Option<&Bound<'py, PyAny>>,
-        deliver_at: Option<&Bound<'py, PyAny>>,
-        delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        let batch = arguments::batch(&self.form, payloads, keys, attributes);
-        let annotations = Annotations { idempotency_key: idempotency_keys, deliver_at, delay };
-        let batch = self.completed(batch, sequences, annotations)?.with_tag(tag);
+        let batch = arguments::batch(self.codec.as_ref(), payloads, keys, None)?.with_tag(tag);
         let producer = self.core(py)?;
         self.caller.check_loop(py)?;
         let failures = Arc::new(CallFailures::default());
@@ -623,7 +622,7 @@ impl SyncProducer {
         let this = slf.as_super().get();
         let sequence = this.sequence(sequence)?;
         let annotations = Annotations { idempotency_key, deliver_at, delay };
-        arguments::with_single(&this.form, payload, key, attributes, |record| {
+        arguments::with_single(this.codec.as_ref(), payload, key, attributes, |record| {
             if this.caller.tracer().is_some() || sequence.is_some() || !annotations.is_empty() {
                 return this.submit_with_receipt(py, Single::new(record, sequence, annotations)?, only_id);
             }
@@ -650,7 +649,7 @@ impl SyncProducer {
         delay: Option<&Bound<'py, PyAny>>,
     ) -> PyResult<Receipt> {
         let this = slf.as_super().get();
-        let batch = arguments::batch(&this.form, payloads, keys, attributes);
+        let batch = arguments::batch(this.codec.as_ref(), payloads, keys, attributes);
         let annotations = Annotations { idempotency_key: idempotency_keys, deliver_at, delay };
         this.submit_with_receipt(slf.py(), this.completed(batch, sequences, annotations)?, all_ids)
     }

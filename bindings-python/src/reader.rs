@@ -5,6 +5,7 @@ use crate::{
     batch::ReceivedBatch,
     caller::Caller,
     cancel_safe::{self, PendingBatches},
+    codec::Codec,
     durations::{self, Seconds},
     errors,
     fork_guard::ForkGuard,
@@ -14,7 +15,6 @@ use crate::{
     position::StreamPosition,
     reader_records::UnreadRecords,
     resources,
-    value_form::ValueForm,
 };
 use hstreamdb::{
     Client, Error, ErrorKind, Reader as CoreReader, ReaderBuilder,
@@ -37,7 +37,7 @@ pub struct ReaderBase {
     returned: ForkGuard<Arc<PendingBatches>>,
     pub(crate) caller: Caller,
     stream: String,
-    pub(crate) form: ValueForm,
+    pub(crate) codec: Option<Codec>,
     pub(crate) unread: ForkGuard<Arc<Mutex<UnreadRecords>>>,
     /// Whether the reader has no end, and no option that shows this to be intended.
     pub(crate) follows_by_default: bool,
@@ -68,7 +68,7 @@ impl ReaderBase {
         builder: ReaderBuilder,
         caller: &Caller,
         stream: &str,
-        form: ValueForm,
+        codec: Option<Codec>,
         follows_by_default: bool,
     ) -> PyResult<Py<PyAny>> {
         let base = ReaderBase {
@@ -79,7 +79,7 @@ impl ReaderBase {
             returned: ForkGuard::new(Arc::default()),
             caller: caller.clone(),
             stream: stream.to_owned(),
-            form,
+            codec,
             unread: ForkGuard::new(Arc::default()),
             follows_by_default,
         };
@@ -121,13 +121,13 @@ impl ReaderBase {
         let limit = durations::time_limit(timeout)?;
         let slot = Arc::clone(&self.slot);
         let stream = self.stream.clone();
-        let form = self.form.clone();
+        let codec = self.codec.clone();
         let next = async move {
             let delivery_source = slot.get_or_open(open).await?;
             cancel_safe::within(limit, "read", stream, delivery_source.next_within(limit)).await
         };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches.first() {
-            Some(batch) => ReceivedBatch::new(batch.clone(), None, form).into_py_any(py),
+            Some(batch) => ReceivedBatch::new(batch.clone(), None, codec).into_py_any(py),
             None => at_end(py),
         })
     }

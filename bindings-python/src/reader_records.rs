@@ -77,7 +77,7 @@ impl ReaderRecords {
         reader.caller.check(py)?;
         let is_open = reader.slot.get().is_ok_and(|core| !core.source().is_closed());
         let record = if is_open { lock(&reader.unread).pop() } else { None };
-        Ok(record.map(|record| ReceivedRecord::new(record, Settler::None, reader.form.clone(), None)))
+        Ok(record.map(|record| ReceivedRecord::new(record, Settler::None, reader.codec.clone(), None)))
     }
 
     /// Waits for a batch. Returns whether more records can follow.

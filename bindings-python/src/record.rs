@@ -1,8 +1,14 @@
 //! The `ReceivedRecord` class and conversions of received records.
 
 use crate::{
-    codec::Codec, dict_decoder::DictDecoder, errors, fork_guard::ForkGuard, gate, lock::lock, record_id,
-    row_values, settlement::Settlement, value_form::ValueForm,
+    codec::Codec,
+    dict_decoder::{self, DictDecoder},
+    errors,
+    fork_guard::ForkGuard,
+    gate,
+    lock::lock,
+    record_id, row_values,
+    settlement::Settlement,
 };
 use hstreamdb::{Acker, HandlerContext, PayloadKind, bindings::RecordView};
 use pyo3::{
@@ -29,7 +35,6 @@ pub enum Settler {
 ///
 /// To test a handler, construct a record from a value: anything that `append` takes, or an instance of a class that
 /// works as a `codec`. `outcome` then shows whether the handler called `ack`, `nack`, `postpone` or `reject`.
-/// With `native=True`, its values are those of a client with an edition.
 ///
 /// >>> record = hstreamdb.ReceivedRecord({"quantity": 0}, key="alice")
 /// >>> record.reject("the quantity must be positive")
@@ -39,7 +44,7 @@ pub enum Settler {
 pub struct ReceivedRecord {
     inner: hstreamdb::ReceivedRecord,
     settler: Settler,
-    form: ValueForm,
+    codec: Option<Codec>,
     delivery_count: Option<u32>,
     is_last_attempt: bool,
     id: OnceLock<Py<PyAny>>,
@@ -53,7 +58,7 @@ impl ReceivedRecord {
     pub fn new(
         inner: hstreamdb::ReceivedRecord,
         settler: Settler,
-        form: ValueForm,
+        codec: Option<Codec>,
         delivery_count: Option<u32>,
     ) -> Self {
         let id = OnceLock::new();
@@ -62,7 +67,7 @@ impl ReceivedRecord {
         ReceivedRecord {
             inner,
             settler,
-            form,
+            codec,
             delivery_count,
             is_last_attempt: false,
             id,
@@ -81,14 +86,14 @@ impl ReceivedRecord {
         &self.inner
     }
 
-    /// The form of `value`.
-    pub fn form(&self) -> &ValueForm {
-        &self.form
+    /// The codec of `value`.
+    pub fn codec(&self) -> Option<&Codec> {
+        self.codec.as_ref()
     }
 
     /// Raises `CodecError` if the codec refuses the record. Otherwise keeps the value, so that it is decoded once.
     pub fn validate(&self, py: Python<'_>) -> PyResult<()> {
-        if let Some(codec) = &self.form.codec {
+        if let Some(codec) = &self.codec {
             let value = self.decode(py, codec)?.unbind();
             // The replaced value is dropped outside the lock.
             let _replaced = lock(&self.validated).replace(value);
@@ -137,26 +142,19 @@ impl ReceivedRecord {
 
     /// Returns the value that the codec decodes. Without a codec: bytes for a raw record, a dict for a structured one.
     ///
-    /// With an edition or `native=True`, the dict has `Decimal`, `datetime` and other native values. Otherwise it shows
-    /// type labels, such as `{"$numberDecimal": "12.50"}`, and the first one logs a warning. For JSON text, use `json`.
+    /// The dict has `Decimal`, `datetime` and other native values. For JSON text, use `json`.
     ///
     /// Raises `CodecError` if a structured record is malformed or the codec refuses the record.
-    #[pyo3(signature = (*, native = None))]
-    pub fn value<'py>(&self, py: Python<'py>, native: Option<bool>) -> PyResult<Bound<'py, PyAny>> {
-        if let Some(codec) = &self.form.codec {
+    pub fn value<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        if let Some(codec) = &self.codec {
             let validated = lock(&self.validated).take();
             return validated.map_or_else(|| self.decode(py, codec), |value| Ok(value.into_bound(py)));
         }
-        self.form.check_raw(py, self.inner.kind, &self.inner.payload);
-        match self.inner.kind {
-            kind @ PayloadKind::HRecord => DictDecoder::new(py).value(
-                self.inner.id,
-                kind,
-                &self.inner.payload,
-                native.unwrap_or(self.form.native),
-            ),
-            _ => Ok(self.payload(py)?.into_any()),
+        if self.inner.kind == PayloadKind::HRecord {
+            return DictDecoder::new(py).value(self.inner.id, self.inner.kind, &self.inner.payload);
         }
+        dict_decoder::check_raw(py, &self.inner.payload);
+        Ok(self.payload(py)?.into_any())
     }
 
     /// The payload as bytes, copied on first access. A structured record is in its encoded form; see `value`.
@@ -218,9 +216,8 @@ impl ReceivedRecord {
     /// Returns the fields as a row of `query`, without the type labels that SQL writes, such as `$numberLong`.
     ///
     /// Raises `CodecError` unless the record is structured or a JSON object.
-    #[pyo3(signature = (*, native = None))]
-    fn row<'py>(&self, py: Python<'py>, native: Option<bool>) -> PyResult<Bound<'py, PyAny>> {
-        row_values::row_of(py, &self.inner, native.unwrap_or(self.form.native))
+    fn row<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyAny>> {
+        row_values::row_of(py, &self.inner)
     }
 
     /// Acknowledges this record. Never blocks.

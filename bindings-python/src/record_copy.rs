@@ -8,7 +8,6 @@ use crate::{
     hrecord::HRecord,
     record::{ReceivedRecord, Settler},
     record_id,
-    value_form::ValueForm,
 };
 use hstreamdb::{PayloadKind, RecordId, bindings::RecordView};
 use pyo3::{
@@ -42,7 +41,7 @@ impl ReceivedRecord {
     #[new]
     #[pyo3(signature = (
         value, key = None, attributes = None, *, codec = None, id = None, publish_time_ms = 0, delivery_count = 1,
-        is_last_attempt = false, native = false
+        is_last_attempt = false, native = true
     ))]
     #[allow(clippy::too_many_arguments)]
     fn construct(
@@ -56,13 +55,18 @@ impl ReceivedRecord {
         is_last_attempt: bool,
         native: bool,
     ) -> PyResult<Self> {
+        if !native {
+            return Err(PyTypeError::new_err(
+                "native: the values of a record are always native; json() returns its stored form",
+            ));
+        }
         let codec = codec.or_else(|| (!is_payload(value)).then(|| value.get_type().into_any()));
-        let form = ValueForm { codec: Codec::of(codec.as_ref())?, native };
+        let codec = Codec::of(codec.as_ref())?;
         let id = id.map_or(Ok(RecordId { shard_id: 0, batch_id: 0, batch_index: 0 }), record_id::argument)?;
-        let record = arguments::with_single(&form, value, key, attributes, |view| {
+        let record = arguments::with_single(codec.as_ref(), value, key, attributes, |view| {
             Ok(owned(view, id, publish_time_ms))
         })?;
-        Ok(ReceivedRecord::new(record, Settler::Test(Arc::default()), form, Some(delivery_count))
+        Ok(ReceivedRecord::new(record, Settler::Test(Arc::default()), codec, Some(delivery_count))
             .with_last_attempt(is_last_attempt))
     }
 
@@ -75,24 +79,17 @@ impl ReceivedRecord {
         let header =
             (id, key, attributes, publish_time_ms, *kind == PayloadKind::HRecord, this.delivery_count());
         let payload = PyBytes::new(py, payload);
-        let codec = this.form().codec.as_ref().map(Codec::option);
-        // Release 0.8 can load a record without the last two.
-        let arguments = if this.form().native || this.is_last_attempt() {
-            (header, payload, codec, this.form().native, this.is_last_attempt()).into_pyobject(py)?
-        } else {
-            (header, payload, codec).into_pyobject(py)?
-        };
+        let codec = this.codec().map(Codec::option);
+        let arguments = (header, payload, codec, this.is_last_attempt());
         (slf.get_type().getattr("_unpickle")?, arguments).into_pyobject(py)
     }
 
     #[classmethod]
-    #[pyo3(signature = (header, payload, codec, native = false, is_last_attempt = false))]
     fn _unpickle(
         _class: &Bound<'_, PyType>,
         header: Header,
         payload: &[u8],
         codec: Option<&Bound<'_, PyAny>>,
-        native: bool,
         is_last_attempt: bool,
     ) -> PyResult<Self> {
         let ((shard_id, batch_id, batch_index), key, attributes, time_ms, is_structured, delivery_count) =
@@ -100,25 +97,19 @@ impl ReceivedRecord {
         let kind = if is_structured { PayloadKind::HRecord } else { PayloadKind::Raw };
         let view = RecordView { key: &key, payload, kind, attributes: &attributes };
         let record = owned(view, RecordId { shard_id, batch_id, batch_index }, time_ms);
-        Ok(ReceivedRecord::new(
-            record,
-            Settler::None,
-            ValueForm { codec: Codec::of(codec)?, native },
-            delivery_count,
-        )
-        .with_last_attempt(is_last_attempt))
+        Ok(ReceivedRecord::new(record, Settler::None, Codec::of(codec)?, delivery_count)
+            .with_last_attempt(is_last_attempt))
     }
 }
 
 #[pymethods]
 impl ReceivedBatch {
     #[new]
-    #[pyo3(signature = (values, *, codec = None, delivery_count = 1, native = false))]
+    #[pyo3(signature = (values, *, codec = None, delivery_count = 1))]
     fn construct<'py>(
         values: &Bound<'py, PyAny>,
         codec: Option<&Bound<'py, PyAny>>,
         delivery_count: u32,
-        native: bool,
     ) -> PyResult<Self> {
         let py = values.py();
         let _staying = gate::stay(py);
@@ -143,11 +134,11 @@ impl ReceivedBatch {
                     0,
                     delivery_count,
                     false,
-                    native,
+                    true,
                 )?;
                 Bound::new(py, record)?
             });
         }
-        ReceivedBatch::constructed(py, records, native)
+        ReceivedBatch::constructed(py, records)
     }
 }

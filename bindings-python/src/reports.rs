@@ -2,8 +2,8 @@
 
 use crate::{errors, gate, record_id};
 use hstreamdb::{
-    BatchReport, CloseReport, ConsumerEvent, ConsumerStats, Error, QueryWarning, RecordId, ScanProgress,
-    StopReport,
+    BatchReport, CloseReport, ConsumerEvent, ConsumerStats, Error, RecordId, StopReport,
+    query::{QueryWarning, ScanProgress},
 };
 use pyo3::{
     prelude::*,

@@ -15,7 +15,7 @@ fn make<'py>(py: Python<'py>, class: &str, fields: impl PyCallArgs<'py>) -> PyRe
     Ok(py.import("hstreamdb.resources")?.getattr(class)?.call1(fields)?.unbind())
 }
 
-/// Returns the converter for a call's result. For compatibility, some results differ from the core's table of calls.
+/// Returns the converter for a call's result. Some results differ from the core's table of calls.
 pub fn result_of(
     call: &'static str,
     given: &[(String, Value)],

@@ -1,12 +1,11 @@
-//! Converts result rows and the payloads of records to dicts of plain or native values.
+//! Converts result rows and the payloads of records to dicts of native values.
 
 use crate::{errors, gate, labels};
 use hstreamdb::{
     Interval, ReceivedBatch, ReceivedRecord, SqlValue, TypedRow,
     bindings::{
-        Value,
         chrono::{Datelike as _, NaiveDate, NaiveTime, Timelike as _},
-        plain_json, rows_json, typed_rows_of,
+        typed_rows_of,
     },
 };
 use pyo3::{
@@ -18,43 +17,23 @@ use pyo3::{
 };
 
 /// Returns the rows of the batches as a list of dicts.
-pub fn list_of<'py>(py: Python<'py>, batches: &[ReceivedBatch], native: bool) -> PyResult<Bound<'py, PyAny>> {
-    if !native {
-        return loads(py, gate::detach(py, || rows_json(batches)));
-    }
+pub fn list_of<'py>(py: Python<'py>, batches: &[ReceivedBatch]) -> PyResult<Bound<'py, PyAny>> {
     let rows = gate::detach(py, || typed_rows_of(batches)).map_err(|error| errors::raise(py, &error))?;
     let _staying = gate::stay(py);
     rows.iter().map(|row| dict_of(py, row)).collect::<PyResult<Vec<_>>>()?.into_bound_py_any(py)
 }
 
 /// Returns the fields of a record as a dict.
-pub fn row_of<'py>(py: Python<'py>, record: &ReceivedRecord, native: bool) -> PyResult<Bound<'py, PyAny>> {
-    if !native {
-        let text = plain_json(record.kind, &record.payload);
-        return loads(py, text.map_err(|error| error.with_resource(format!("record {}", record.id))));
-    }
+pub fn row_of<'py>(py: Python<'py>, record: &ReceivedRecord) -> PyResult<Bound<'py, PyAny>> {
     let _staying = gate::stay(py);
     dict_of(py, &record.to_typed().map_err(|error| errors::raise(py, &error))?)
 }
 
-/// Returns the rows of a management call, which have type labels, as a list of dicts of native values.
-pub fn of_labelled(py: Python<'_>, rows: &[Value]) -> PyResult<Py<PyAny>> {
-    let _staying = gate::stay(py);
-    let list = PyList::empty(py);
-    for row in rows {
-        if let Value::Json(serde_json::Value::Object(fields)) = row {
-            let fields = fields.iter().map(|(name, value)| (name.clone(), SqlValue::from_json(value)));
-            list.append(dict_of(py, &fields.collect())?)?;
-        }
-    }
-    list.into_py_any(py)
-}
-
-fn loads(py: Python<'_>, text: hstreamdb::Result<String>) -> PyResult<Bound<'_, PyAny>> {
+/// Returns the JSON value that stands for a value which no Python class can hold.
+fn plain_of<'py>(py: Python<'py>, value: &SqlValue) -> PyResult<Bound<'py, PyAny>> {
     static LOADS: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
-    let text = text.map_err(|error| errors::raise(py, &error))?;
     let _staying = gate::stay(py);
-    LOADS.import(py, "json", "loads")?.call1((text,))
+    LOADS.import(py, "json", "loads")?.call1((value.to_plain().to_string(),))
 }
 
 /// The class `decimal.Decimal`.
@@ -74,7 +53,7 @@ pub fn dict_of<'py>(py: Python<'py>, fields: &TypedRow) -> PyResult<Bound<'py, P
 
 /// Returns the native value. One that its Python class cannot hold exactly remembers its stored form.
 pub fn object_of<'py>(py: Python<'py>, value: &SqlValue) -> PyResult<Bound<'py, PyAny>> {
-    let plain = || labels::remember(&loads(py, Ok(value.to_plain().to_string()))?, value);
+    let plain = || labels::remember(&plain_of(py, value)?, value);
     // A value outside the range of Python's class stays text.
     let or_plain = |made: PyResult<Bound<'py, PyAny>>| match made {
         Err(error)

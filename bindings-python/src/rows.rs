@@ -5,6 +5,7 @@ use crate::{
     blocking,
     caller::Caller,
     cancel_safe::{self, PendingBatches, coroutine},
+    codec::Codec,
     dict_decoder::DictDecoder,
     errors,
     fork_guard::ForkGuard,
@@ -12,7 +13,6 @@ use crate::{
     lock::lock,
     query_start::QueryStart,
     reports, row_codec, row_values,
-    value_form::ValueForm,
 };
 use hstreamdb::{
     Client, ErrorKind, Parameters,
@@ -35,7 +35,7 @@ pub struct RowsBase {
     start: ForkGuard<Arc<QueryStart>>,
     returned: ForkGuard<Arc<PendingBatches>>,
     pub(crate) caller: Caller,
-    form: ValueForm,
+    codec: Option<Codec>,
     pub(crate) table: TableExport,
     /// The rows of the current batch that the iterator has not returned yet.
     left: Mutex<VecDeque<Py<PyAny>>>,
@@ -67,7 +67,7 @@ impl RowsBase {
         caller: &Caller,
         sql: &str,
         parameters: Parameters,
-        form: ValueForm,
+        codec: Option<Codec>,
         stored: bool,
     ) -> PyResult<Py<PyAny>> {
         caller.check(py)?;
@@ -84,7 +84,7 @@ impl RowsBase {
         let returned = ForkGuard::new(Arc::default());
         let table = TableExport::default();
         let left = Mutex::default();
-        let base = RowsBase { start, returned, caller: caller.clone(), form, table, left };
+        let base = RowsBase { start, returned, caller: caller.clone(), codec, table, left };
         handle::make(py, base, caller, Rows, SyncRows)
     }
 
@@ -116,13 +116,12 @@ impl RowsBase {
         self.caller.check(py)?;
         self.table.check_unused(py)?;
         let start = self.start.clone();
-        let native = self.form.native;
-        let has_codec = self.form.codec.is_some();
+        let has_codec = self.codec.is_some();
         let next = async move { Ok(start.wait().await?.read().await) };
         cancel_safe::pull(py, &self.caller, &self.returned, next, move |py, batches| match batches {
             [] => at_end(py),
             batches if has_codec => row_codec::encoded_rows(py, batches),
-            batches => row_values::list_of(py, batches, native).map(Bound::unbind),
+            batches => row_values::list_of(py, batches).map(Bound::unbind),
         })
     }
 
@@ -272,13 +271,13 @@ impl RowsBase {
 
     /// Applies the codec to a row.
     fn _value<'py>(&self, row: Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
-        let Some(codec) = &self.form.codec else { return Ok(row) };
+        let Some(codec) = &self.codec else { return Ok(row) };
         row_codec::decode(codec, &mut DictDecoder::new(row.py()), &row)
     }
 
     /// Applies the codec to the rows before the first invalid one, or else raises its error. Buffers the others.
     fn _values<'py>(&self, rows: Bound<'py, PyList>) -> PyResult<Bound<'py, PyList>> {
-        let Some(codec) = &self.form.codec else { return Ok(rows) };
+        let Some(codec) = &self.codec else { return Ok(rows) };
         let py = rows.py();
         let values = PyList::empty(py);
         let mut decoder = DictDecoder::new(py);

@@ -5,13 +5,13 @@
 
 use crate::{
     caller::Caller,
+    codec::Codec,
     errors,
     fork_guard::ForkGuard,
     gate, greenlets,
     handler_call::HandlerCall,
     handler_worker::{self, Message, Work, Worker, handle},
     run_scope::RunScope,
-    value_form::ValueForm,
 };
 use hstreamdb::{
     Consumer as CoreConsumer, RunOptions,
@@ -44,7 +44,7 @@ impl Run {
         consumer: CoreConsumer,
         options: RunOptions,
         records: bool,
-        form: ValueForm,
+        codec: Option<Codec>,
         caller: &Caller,
     ) -> PyResult<Run> {
         caller.check(py)?;
@@ -77,7 +77,7 @@ impl Run {
             });
         });
         let messages = ForkGuard::new(Arc::new(Mutex::new(received)));
-        let scope = Arc::new(RunScope { form, end: ForkGuard::new(end), caller: caller.clone() });
+        let scope = Arc::new(RunScope { codec, end: ForkGuard::new(end), caller: caller.clone() });
         Ok(Run { messages, waker, scope, start: ForkGuard::new(start), close: ForkGuard::new(close) })
     }
 }

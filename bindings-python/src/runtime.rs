@@ -49,8 +49,8 @@ pub fn check(py: Python<'_>, runtime: &Runtime) -> PyResult<()> {
         return Err(leaving(py));
     }
     // The runtime stops only after the gate has closed, so the cause is a fork.
-    let message = "this object belongs to the parent process; open a new one after fork. A client reconnects by itself \
-                   with an edition or reconnect_after_fork=True, but its producers, consumers and readers do not";
+    let message = "this object belongs to the parent process; open a new one after fork. A client reconnects by itself, \
+                   but its producers, consumers and readers do not";
     runtime.check_process().map_err(|error| errors::raise(py, &error.with_message(message)))
 }
 

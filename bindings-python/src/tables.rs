@@ -151,9 +151,8 @@ impl ProducerBase {
     /// reader. `key` names the partition key column, which stays in the record. Times, decimals, bytes and large
     /// integers keep their types. NaN and infinities are an error, unless `nan` is `"keep"` or `"null"`.
     ///
-    /// With an edition, the call stops at a value that does not fit its declared column. Otherwise it stores the row
-    /// with a logged warning. `convert` converts the values to those columns, and also stops at such a row.
-    /// `on_misfit` is `"warn"`, `"refuse"` or `"ignore"`. Both default to the producer's options.
+    /// The call stops at a value that does not fit its declared column, unless `on_misfit` is `"warn"` or `"ignore"`.
+    /// `convert` converts the values to those columns. Both default to the producer's options.
     ///
     /// A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`: the number
     /// of rows, with `stored`, `skipped` and `last_sequence`.

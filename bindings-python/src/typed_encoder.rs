@@ -82,7 +82,7 @@ impl From<(FieldPath, String)> for Refusal {
 /// The stored form of an integer beyond 2^53 that a double represents exactly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExactDoubles {
-    /// A number, as in a record without a codec or `native`.
+    /// A number, as the upstream API writes it.
     Plain,
     /// A label, like every other large integer.
     Labelled,

@@ -50,10 +50,9 @@ pub fn after_fork() {
     HAS_FINALIZER.store(false, SeqCst);
 }
 
-/// Sends the records of the chosen producers, and returns the number of those that are unresolved after [`MAX_WAIT`].
-pub fn send(py: Python<'_>, is_chosen: fn(&WeakProducer) -> bool) -> usize {
-    let mut producers = std::mem::take(&mut *lock(&PRODUCERS));
-    producers.retain(is_chosen);
+/// Sends the records of all producers, and returns the number of those that are unresolved after [`MAX_WAIT`].
+pub fn send(py: Python<'_>) -> usize {
+    let producers = std::mem::take(&mut *lock(&PRODUCERS));
     let began = Instant::now();
     gate::detach(py, move || {
         loop {
@@ -72,7 +71,7 @@ fn _wait_for_records(py: Python<'_>) {
         return;
     }
     HAS_FINALIZER.store(false, SeqCst);
-    let unresolved = send(py, |_| true);
+    let unresolved = send(py);
     if unresolved > 0 {
         let text = format!(
             "a multiprocessing child exits with {unresolved} records that may not be stored; \

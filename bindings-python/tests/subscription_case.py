@@ -31,7 +31,7 @@ class SubscriptionCase(ServerTestCase):
         self.client.create_stream(name)
         if "max_deliveries" in options:
             options["dead_letter_stream"] = self.client.create_stream(name + "_dead").name
-        self.client.create_subscription(name, name, offset="earliest", **options)
+        self.client.create_subscription(name, name, **options)
         if payloads:
             self.client.append_many(name, payloads, keys)
         return name

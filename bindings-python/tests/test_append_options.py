@@ -22,8 +22,8 @@ class AppendOptions(TableCase):
             # The second run passes the text of each key.
             keys = [str(key) if tracing else key for key in (0, UUID(int=1), RecordId(1, 2, 3), *"abcde")]
             with self.connect_sync(tracing=tracing) as client, client.producer(self.stream, codec=Job) as producer:
-                producer.post([Job(0)], idempotency_keys=iter(keys[:1]))
                 ids = [
+                    *producer.append_many([Job(0)], idempotency_keys=iter(keys[:1])),
                     producer.append(Job(1), idempotency_key=keys[1]),
                     producer.submit(Job(2), idempotency_key=keys[2]).result(),
                     producer.append_nowait(Job(3), idempotency_key=keys[3]).result(),
@@ -32,7 +32,7 @@ class AppendOptions(TableCase):
                     client.append(self.stream, Job(6), idempotency_key=keys[6]),
                     *client.append_many(self.stream, [Job(7)], idempotency_keys=keys[7:]),
                 ]
-            self.assertEqual([id.is_duplicate for id in ids], [tracing is not None] * 7)
+            self.assertEqual([id.is_duplicate for id in ids], [tracing is not None] * 8)
         self.assertEqual([record.value()["n"] for record in self.records()], list(range(8)))
 
     def test_invalid_arguments_store_nothing(self) -> None:
@@ -69,7 +69,7 @@ class AppendOptions(TableCase):
             async with self.connect() as client, client.producer(self.stream, batch_max_age_ms=LONG_MS) as producer:
                 for future in (producer.append("a"), producer.append_many(["b"]), producer.append_nowait("c")):
                     future.cancel()
-                await producer.post(["kept"])
+                producer.append_nowait("kept")
 
         run(main())
         self.assertEqual([record.payload for record in self.records()], [b"kept"])

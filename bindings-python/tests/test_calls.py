@@ -110,7 +110,7 @@ class Arguments(ServerTestCase):
                 for words, call in (
                     ("before: .*use earliest, latest", lambda: client.trim_shard("s", 1, "soon")),
                     ("kind: .*source, sink", lambda: client.connector_spec("up", "mysql")),
-                    (r"stats: .*stat_table\(\)", lambda: client.get_stats_all_nodes(["no.such"])),
+                    (r"stats: .*table of statistics", lambda: client.get_stats_all_nodes(["no.such"])),
                     ("node: ", lambda: client.admin_command("server status", node="no host:1")),
                     ("options are from_, ", lambda: client.create_shard_reader("s", 1, no_such_option=1)),
                     ("polled reader", lambda: client.create_shard_reader("s", 1, max_batches=1)),

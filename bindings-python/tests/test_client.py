@@ -20,7 +20,7 @@ class Resources(ServerTestCase):
                 stream = self.unique()
                 await client.create_stream(stream)
                 with self.assertRaises(hstreamdb.AlreadyExistsError) as caught:
-                    await client.create_stream(stream)
+                    await client.create_stream(stream, if_not_exists=False)
                 self.assertEqual(caught.exception.kind, "already_exists")
                 self.assertEqual(caught.exception.status, 6)
                 self.assertIn(stream, str(caught.exception))
@@ -91,6 +91,10 @@ class Options(ServerTestCase):
 
         run(main())
 
+    def test_the_only_edition_is_2028(self) -> None:
+        self.connect_sync(edition=2028).close()
+        self.assertRaisesRegex(hstreamdb.InvalidArgumentError, "edition", self.connect_sync, edition=2027)
+
     def test_the_stub_names_every_option(self):
         import os
         import re
@@ -99,12 +103,11 @@ class Options(ServerTestCase):
         for stub in ("_native.pyi", "_options.pyi"):
             with open(os.path.join(os.path.dirname(hstreamdb.__file__), stub), encoding="utf-8") as file:
                 text += file.read()
-        table = hstreamdb.option_table()
+        table = _native.option_table()
         self.assertGreater(len(table), 20)
         for option in table:
             self.assertTrue(option["doc"])
-            keyword = option["name"].replace("if_not_exists", "exist_ok")
-            self.assertTrue(re.search(r"\n    %s_?: " % keyword, text), keyword)
+            self.assertTrue(re.search(r"\n    %s_?: " % option["name"], text), option["name"])
         for name, member in vars(_native).items():
             if inspect.isclass(member) and not name.startswith("_"):
                 self.assertIn("class %s" % name, text)

@@ -221,7 +221,7 @@ class Delivery(SubscriptionCase):
 
         self.assertEqual(run(main()), [ORDER, ORDER])
         sql = "SELECT SUM(price) AS total, MAX(big) AS big, MAX(at) AS at FROM %s WHERE id = $1 AND at > $2" % name
-        rows = self.client.select(sql, [ORDER.id, ORDER.at - timedelta(microseconds=1)], native=True).all()
+        rows = self.client.select(sql, [ORDER.id, ORDER.at - timedelta(microseconds=1)]).all()
         self.assertEqual(rows, [{"total": Decimal("25.00"), "big": ORDER.big, "at": ORDER.at}])
 
     def test_every_append_method_encodes_and_a_bad_value_appends_nothing(self):

@@ -29,7 +29,7 @@ class Durations(SubscriptionCase):
         }
         # The error for a negative number shows the converted value.
         expected = {"seconds": "-60 is outside", "milliseconds": "-60000 is outside"}
-        durations = [option for option in hstreamdb.option_table() if option["unit"] in expected]
+        durations = [option for option in hstreamdb._native.option_table() if option["unit"] in expected]
         self.assertGreater(len(durations), 25)
         for option in durations:
             with self.subTest(scope=option["scope"], name=option["name"]):

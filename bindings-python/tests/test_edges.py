@@ -72,14 +72,16 @@ class Processes(Scripts):
 
             def child(queue):
                 global client, producer, consumer, reader, receipt
-                for call in (client.list_streams, lambda: producer.append(b"x"), consumer.next_batch,
-                             reader.next_batch, lambda: consumer.ack([]), client.close, producer.close):
+                for call in (lambda: producer.append(b"x"), consumer.next_batch, reader.next_batch,
+                             lambda: consumer.ack([]), producer.close):
                     try:
                         call()
                     except hstreamdb.ClosedError as error:
                         assert "fork" in str(error), error
                     else:
                         raise AssertionError(call)
+                client.list_streams()
+                client.close()
                 # Dropped in the child, which must neither wait for the parent's threads nor touch its connections.
                 del client, producer, consumer, reader
                 gc.collect()
@@ -527,10 +529,11 @@ class Logs(unittest.TestCase):
         client.create_stream("s")
         client.create_subscription("s", "s")
         consumer = client.consumer("s").start()
-        runner = threading.Thread(target=lambda: consumer.run_records(print, expect="hrecord"), daemon=True)
+        runner = threading.Thread(
+            target=lambda: consumer.run_records(print, ordered=False, order_by="key"), daemon=True
+        )
         runner.start()
-        client.append("s", b"x")
-        # The core logs the record of an unexpected kind.
+        # The core logs that order_by has no effect.
         self.assertTrue(handler.entered.wait(HANG_SECONDS))
         self.assertTrue(handler.lines[0][0].startswith("hstreamdb."), handler.lines)
         for number in range(20):

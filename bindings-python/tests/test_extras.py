@@ -101,7 +101,7 @@ class Extras(ServerTestCase):
 
         with self.client.producer(self.stream) as producer:
             frames.append(producer, pd.DataFrame({"id": [7, 2**53 + 1]}))
-        values = [value for batch in self.batches() for value in batch.values(native=True)]
+        values = [value for batch in self.batches() for value in batch.values()]
         self.assertEqual(values, [{"id": 7}, {"id": 2**53 + 1}])
 
     def test_columns_of_one_name_are_refused(self):

@@ -34,9 +34,9 @@ class Execute(TableCase):
         run(main())
 
     def test_a_warning_is_issued_at_the_call(self) -> None:
-        self.new_stream([{"n": 1}])
-        with self.assertWarnsRegex(hstreamdb.QueryWarning, "EARLIEST") as issued:
-            result = self.client.execute(f"CREATE VIEW {self.stream}_v AS SELECT COUNT(*) n FROM {self.stream}")
+        self.new_stream([{"n": 0}])
+        with self.assertWarnsRegex(hstreamdb.QueryWarning, "zero") as issued:
+            result = self.client.execute(f"SELECT 1 / n AS n FROM {self.stream}")
         self.assertEqual((result.warnings, issued.filename), ([issued.warning], __file__))
 
 
@@ -127,7 +127,7 @@ class Messages(SubscriptionCase):
             with self.assertLogs("hstreamdb.handler") as logs, self.assertWarnsRegex(RuntimeWarning, "until_caught_up"):
                 consumer.run_records(handle, retries=1, retry_base_ms=1)
         steps = "|".join(record.getMessage().partition("(attempt ")[2] for record in logs.records)
-        self.assertRegex(steps, r"^1\); retrying\|1, try 2\); left unacknowledged, next delivery in about \d+ s\|1\)$")
+        self.assertRegex(steps, r"^1\); retrying\|1, try 2\); nacked, next delivery in about \d+ s\|1\)$")
 
     def test_an_append_without_a_server_ends_at_its_timeout(self) -> None:
         with Server() as server, hstreamdb.sync.connect(server.url, lazy_connect=True) as client:

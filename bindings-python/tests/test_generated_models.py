@@ -215,8 +215,8 @@ class GeneratedModels(unittest.TestCase):
         # A reader that gets the same fields as JSON text takes the general path.
         text = ReceivedRecord(json.dumps(record.json()))
         self.assertEqual(ReceivedRecord(text, codec=codec).value(), value)
-        for native in False, True:
-            copy = ReceivedRecord(ReceivedRecord(record).value(native=native))
+        for fields in record.json(), ReceivedRecord(record).value():
+            copy = ReceivedRecord(fields)
             self.assertEqual(ReceivedRecord(copy, codec=codec).value(), value)
 
     def check_label(self, codec: Any, value: Any) -> None:

@@ -202,8 +202,8 @@ class Callbacks(ServerTestCase):
                     reports.append(report)
 
                 async with client.producer(stream, on_batch=on_batch, batch_max_records=2) as producer:
-                    await producer.post([b"1", b"2", b"3"], keys="k", tag=7)
-                    await producer.post([b"x" * (2 << 20)], tag=8)
+                    await producer._post([b"1", b"2", b"3"], keys="k", tag=7)
+                    await producer._post([b"x" * (2 << 20)], tag=8)
                     with self.assertRaises(hstreamdb.InvalidArgumentError):
                         # The flush reports the record that was too large.
                         await producer.flush_shard((await client.list_shards(stream))[0].id)

@@ -123,11 +123,11 @@ class OtherLibraries(ModelCase):
 class Sql(SubscriptionCase):
     def test_declared_columns_give_the_text_its_types(self) -> None:
         sale, name = optional("pydantic").create_model("Sale", price=(Decimal, ...), at=(datetime, ...)), "json_sales"
-        self.client.execute_query("CREATE STREAM %s (price DECIMAL(12,2), at TIMESTAMPTZ)" % name)
+        self.client.execute("CREATE STREAM %s (price DECIMAL(12,2), at TIMESTAMPTZ)" % name)
         self.addCleanup(self.client.delete_stream, name)
         sales = [sale(price="1.10", at=LATE), sale(price="2.20", at="2026-02-01T00:00:00Z")]
         self.client.append_many(name, sales, codec=JsonCodec(sale))
-        rows = self.client.select("SELECT SUM(price) AS total, MAX(at) AS at FROM %s" % name, native=True).all()
+        rows = self.client.select("SELECT SUM(price) AS total, MAX(at) AS at FROM %s" % name).all()
         self.assertEqual(rows, [{"total": Decimal("3.30"), "at": LATE}])
 
 

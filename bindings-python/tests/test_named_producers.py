@@ -13,8 +13,8 @@ class NamedProducers(TableCase):
                 ids += [producer.submit("2", sequence=2).result()]
                 ids += producer.append_many(["3", "4"], sequences=range(3, 5))
                 ids += producer.submit_many(["5"], sequences=[5]).result()
-                producer.post(["6"], sequences=iter([6]))
-            self.assertEqual([id.is_duplicate for id in ids], [is_repeat] * 6)
+                ids += producer.append_many(["6"], sequences=iter([6]))
+            self.assertEqual([id.is_duplicate for id in ids], [is_repeat] * 7)
         self.assertEqual([bytes(record.payload) for record in self.records()], [b"%d" % n for n in range(7)])
 
     def test_a_table_is_appended_once(self):

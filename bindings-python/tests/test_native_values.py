@@ -47,15 +47,19 @@ class PlainRecords(unittest.TestCase):
     def test_native_values_have_the_form_of_a_codec(self):
         record = ReceivedRecord(NATIVE)
         self.assertEqual(record.payload, ReceivedRecord(NATIVE, codec=dict).payload)
-        self.assertEqual(record.value()["lines"], [{"price": {"$numberDecimal": "12.50"}}])
-        self.assertEqual(record.value(native=True), NATIVE)
-        self.assertEqual(repr(record.value(native=True)), repr(record.row(native=True)))
-        self.assertEqual(ReceivedRecord(b"a").value(native=True), b"a")
+        self.assertEqual(record.json()["lines"], [{"price": {"$numberDecimal": "12.50"}}])
+        self.assertEqual(record.value(), NATIVE)
+        self.assertEqual(repr(record.value()), repr(record.row()))
+        self.assertEqual(ReceivedRecord(b"a").value(), b"a")
+
+    def test_the_argument_native_must_be_true(self) -> None:
+        self.assertEqual(ReceivedRecord(NATIVE, native=True).value(), NATIVE)
+        self.assertRaisesRegex(TypeError, "always native", ReceivedRecord, NATIVE, native=False)
 
     def test_other_values(self):
         for value, expected in [
-            (2**63, 2**63),
-            (10**22, 1e22),
+            (2**63, {"$numberDecimal": str(2**63)}),
+            (10**22, {"$numberDecimal": str(10**22)}),
             (UUID(int=255), "00000000-0000-0000-0000-0000000000ff"),
             (datetime(2026, 1, 31, 13), "2026-01-31T13:00:00"),
             (datetime(2026, 1, 1, tzinfo=timezone(timedelta(hours=1))), {"$timestamp": "2025-12-31T23:00:00Z"}),
@@ -64,7 +68,7 @@ class PlainRecords(unittest.TestCase):
             self.assertEqual(stored(value), expected)
 
     def test_a_value_that_its_class_cannot_hold_keeps_its_stored_form(self):
-        values = ReceivedRecord(INEXACT).value(native=True)
+        values = ReceivedRecord(INEXACT).value()
         self.assertEqual((values["months"], values["nanos"]), ("P1M2D", NATIVE["at"]))
         for each in values, copy.deepcopy(values), pickle.loads(pickle.dumps(values)):
             self.assertEqual(ReceivedRecord(each).json(), INEXACT)
@@ -96,32 +100,39 @@ class PlainRecords(unittest.TestCase):
 
 
 class WithServer(SubscriptionCase):
-    def test_every_read_returns_the_same_native_values(self):
-        name = self.subscribe([NATIVE])
-        sql = "SELECT * FROM %s" % name
-        with self.client.consumer(name) as consumer:
-            batch = consumer.next_batch(HANG_SECONDS)
+    def test_every_read_returns_the_same_native_values(self) -> None:
+        name = self.subscribe()
+        client = self.client
+        sql = f"SELECT * FROM {name}"
+        shard = client.append(name, NATIVE).shard_id
+        records = [next(client.stream_reader(name).records()), ReceivedRecord(NATIVE)]
+        with client.polled_reader(name, shard, from_="earliest") as polled:
+            batches = [*polled.read(), client.stream_reader(name).next_batch()]
+        with client.consumer(name) as consumer:
+            batches.append(consumer.next_batch(HANG_SECONDS))
+            batches[-1].nack(0)
+            consumer.run_records(records.append, until_caught_up=True)
+        records += [pickle.loads(pickle.dumps(records[0])), *batches[0]]
 
-        async def awaited():
+        async def awaited() -> Any:
             async with self.connect() as client:
-                return await client.execute_query(sql, native=True)
+                return await client.execute(sql)
 
-        for rows in (
-            batch.values(native=True),
-            batch.rows(native=True),
-            self.client.select(sql, native=True).all(),
-            [row["SELECTVIEW"] for row in self.client.execute_query(sql, native=True)],
-            [row["SELECTVIEW"] for row in run(awaited())],
-        ):
-            self.assertEqual(rows, [NATIVE])
-            self.assertEqual(str(rows[0]["lines"][0]["price"]), "12.50")
-        self.assertEqual(self.client.execute_query(sql)[0]["SELECTVIEW"]["big"], {"$numberLong": "9007199254740993"})
+        values = [value for record in records for value in (record.value(), record.row())]
+        values += [value for batch in batches for value in batch.values() + batch.rows()]
+        values += [*client.execute(sql), *client.select(sql), *run(awaited())]
+        values += client.query(sql + " EMIT CHANGES LIMIT 1 WITH (START = EARLIEST)")
+        self.assertEqual(list(map(repr, values)), [repr(NATIVE)] * 20)
+
+        client.execute(f"CREATE TABLE {name}_t (day DATE PRIMARY KEY)")
+        returned = client.execute(f"INSERT INTO {name}_t VALUES ('2027-01-02') RETURNING day")
+        self.assertEqual(returned, [{"day": date(2027, 1, 2)}])
 
     def test_a_returned_value_finds_its_record(self):
         fields = {**NATIVE, **INEXACT, "level": Level.HIGH, "model": Created(1), "long": {"$interval": "PT36H"}}
         del fields["far"]
         name = self.subscribe([fields])
-        [row] = self.client.select("SELECT * FROM %s" % name, native=True).all()
+        [row] = self.client.select("SELECT * FROM %s" % name).all()
         for field, value in [*row.items(), ("level", Level.HIGH), ("model", Created(1))]:
             found = self.client.select("SELECT COUNT(*) AS n FROM %s WHERE `%s` = $1" % (name, field), [value]).all()
             self.assertEqual(found, [{"n": 1}], field)

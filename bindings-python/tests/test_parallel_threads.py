@@ -133,7 +133,7 @@ class SharedObjects(TableCase):
         def encode():
             try:
                 for _ in range(1000):
-                    value = hstreamdb.hrecord_decode(hstreamdb.hrecord_encode(shared))
+                    value = hstreamdb.ReceivedRecord(shared).json()
                     self.assertEqual({item["text"].strip("x") for items in value.values() for item in items}, {""})
             finally:
                 is_done.set()

@@ -53,16 +53,6 @@ class Process(ServerTestCase):
         with self.connect_sync() as client, client.stream_reader(stream, until="latest") as reader:
             self.assertEqual((sum(map(len, reader)), done.stderr), (1000, ""))
 
-    def test_the_first_type_label_in_a_value_is_logged(self):
-        script = """
-            import sys, hstreamdb
-            record = hstreamdb.ReceivedRecord({"ids": [2**60 + 1]})
-            record.value(native=True), record.json(), hstreamdb.ReceivedRecord({"link": {"$ref": "a"}}).value()
-            print("quiet", file=sys.stderr)
-            assert record.value() == record.value() == record.json()
-            """
-        self.assertRegex(self.script(script).stderr, r"^quiet\n.*type labels.*native=True.*\n$")
-
     def test_exit_with_calls_in_flight_is_clean(self):
         script = """
             import asyncio, sys
@@ -101,7 +91,6 @@ class Process(ServerTestCase):
             client = hstreamdb.sync.connect(url)
             producer = client.producer(stream, batch_max_age_ms=0).open()
             value = {"a%d" % number: number for number in range(20)}
-            encoded = hstreamdb.hrecord_encode(value)
             producer.append(value)
             record = client.stream_reader(stream, from_="earliest").open().next_batch().records[0]
             at_work = threading.Event()
@@ -117,9 +106,9 @@ class Process(ServerTestCase):
                     at_work.set()
 
             work = {
-                "decode": lambda: again_and_again(lambda: hstreamdb.hrecord_decode(encoded)),
+                "json": lambda: again_and_again(record.json),
                 "value": lambda: again_and_again(record.value),
-                "row": lambda: again_and_again(lambda: hstreamdb.plain_row(value)),
+                "row": lambda: again_and_again(record.row),
                 "generator": lambda: producer.submit_many(values()),
             }[kind]
             for _ in range(2):
@@ -127,7 +116,7 @@ class Process(ServerTestCase):
             at_work.wait()
             print("end")
             """
-        for kind in ("decode", "value", "row", "generator"):
+        for kind in ("json", "value", "row", "generator"):
             with self.subTest(kind):
                 done = self.script(script, self.url, self.stream(), kind)
                 self.assertEqual((done.returncode, done.stdout), (0, "end\n"), done.stderr)
@@ -252,7 +241,7 @@ class Process(ServerTestCase):
         self.assertNotIn("Fatal", done.stderr)
 
     @unittest.skipUnless(hasattr(os, "fork"), "there is no fork here")
-    def test_a_forked_child_gets_an_error_for_the_old_client_and_may_connect_anew(self):
+    def test_a_forked_child_can_use_the_old_client_and_may_connect_anew(self):
         done = self.script(
             """
             import asyncio, os, sys
@@ -264,16 +253,13 @@ class Process(ServerTestCase):
             client = asyncio.run(connect())
 
             async def old():
-                try:
-                    await client.echo("x")
-                except hstreamdb.ClosedError as error:
-                    return "fork" in str(error)
+                return await client.echo("old")
             async def new():
                 return await (await hstreamdb.connect(url)).echo("new")
 
             child = os.fork()
             if child == 0:
-                ok = asyncio.run(old()) and asyncio.run(new()) == "new"
+                ok = asyncio.run(old()) == "old" and asyncio.run(new()) == "new"
                 sys.stdout.flush()
                 sys.exit(0 if ok else 3)
             status = os.waitpid(child, 0)[1]

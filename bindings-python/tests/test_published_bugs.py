@@ -409,7 +409,7 @@ class Shapes(ServerTestCase):
 
     def test_payloads_know_their_length(self):
         self.assertEqual([len(AppendPayload(each)) for each in (b"123", "ü", {})], [3, 2, 0])
-        self.assertEqual(len(AppendPayload({"a": 1})), len(hstreamdb.hrecord_encode({"a": 1})))
+        self.assertEqual(len(AppendPayload({"a": 1})), len(hstreamdb.ReceivedRecord({"a": 1}).payload))
 
 
 if __name__ == "__main__":

@@ -48,6 +48,20 @@ class Appending(ServerTestCase):
 
         self.published(scenario)
 
+    def test_a_misfit_fails_only_its_own_record(self) -> None:
+        async def scenario(client, stream, producer, reports):
+            declared = stream.replace("-", "_") + "_declared"
+            await client.client.execute(f"CREATE STREAM {declared} (n INTEGER)")
+            for n in (1, "two", 3):
+                await producer.append(declared, {"n": n})
+            await producer.wait_and_close()
+            ((_, (failed,), error),) = reports.bad
+            self.assertEqual(failed.payload, {"n": "two"})
+            self.assertIsInstance(error, hstreamdb.InvalidArgumentError)
+            self.assertEqual([record.payload for record in await read_all(client, declared)], [{"n": 1}, {"n": 3}])
+
+        self.published(scenario)
+
     def test_flow_control_applies_to_appends_between_pauses(self):
         server = Server()
         self.addCleanup(server.stop)
@@ -88,7 +102,7 @@ class Appending(ServerTestCase):
             async with client.client.producer(stream) as new:
                 loop = asyncio.get_event_loop()
                 with self.assertRaises(RuntimeError):
-                    await loop.run_in_executor(None, new.post, [b"x"])
+                    await loop.run_in_executor(None, lambda: new._post([b"x"], tag=1))
             self.assertEqual(await read_all(client, stream), [])
 
         self.published(scenario)

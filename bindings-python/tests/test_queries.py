@@ -57,30 +57,29 @@ class WithStream(ServerTestCase):
 
 
 class Values(WithStream):
-    def echo(self, value: object, native: bool) -> Any:
-        [row] = self.client.query("SELECT $v AS v", {"v": value}, native=native).all()
+    def echo(self, value: object) -> Any:
+        [row] = self.client.query("SELECT $v AS v", {"v": value}).all()
         return row["v"]
 
-    def test_values_come_back_native_or_plain(self) -> None:
-        for value, plain in [
-            (None, None),
-            (True, True),
-            (-(2**63), -(2**63)),
-            (2.5, 2.5),
-            ("it's", "it's"),
-            (b"\x00\xff", "AP8="),
-            (Decimal("-12.50"), -12.5),
-            (Decimal("0.1234567890123456789012345678"), "0.1234567890123456789012345678"),
-            (date(2026, 1, 2), "2026-01-02"),
-            (time_of_day(3, 4, 5, 123456), "03:04:05.123456"),
-            (datetime(2026, 1, 2, 3, 4, 5, 123456, timezone.utc), "2026-01-02T03:04:05.123456Z"),
-            (timedelta(hours=-1), "PT-1H"),
-            (timedelta(days=2, seconds=1), "P2DT1S"),
-            ([date(2026, 1, 2), {"$ref": b"a"}], ["2026-01-02", {"$ref": "YQ=="}]),
+    def test_values_come_back_as_they_were_passed(self) -> None:
+        for value in [
+            None,
+            True,
+            -(2**63),
+            2.5,
+            "it's",
+            b"\x00\xff",
+            Decimal("-12.50"),
+            Decimal("0.1234567890123456789012345678"),
+            date(2026, 1, 2),
+            time_of_day(3, 4, 5, 123456),
+            datetime(2026, 1, 2, 3, 4, 5, 123456, timezone.utc),
+            timedelta(hours=-1),
+            timedelta(days=2, seconds=1),
+            [date(2026, 1, 2), {"$ref": b"a"}],
         ]:
             with self.subTest(value):
-                self.assertEqual(repr(self.echo(value, True)), repr(value))
-                self.assertEqual(repr(self.echo(value, False)), repr(plain))
+                self.assertEqual(repr(self.echo(value)), repr(value))
 
     def test_other_values_become_the_nearest_type(self) -> None:
         local, id = datetime(2026, 1, 2, 3), uuid.uuid4()
@@ -93,8 +92,8 @@ class Values(WithStream):
             (id, str(id)),
             (local, local.astimezone(timezone.utc)),
         ]:
-            self.assertEqual(repr(self.echo(value, True)), repr(native))
-        self.assertEqual(self.client.query("SELECT INTERVAL 1 MONTH AS v", native=True).all(), [{"v": "P1M"}])
+            self.assertEqual(repr(self.echo(value)), repr(native))
+        self.assertEqual(self.client.query("SELECT INTERVAL 1 MONTH AS v").all(), [{"v": "P1M"}])
 
     def test_an_error_names_the_parameter(self) -> None:
         cycle: List[object] = []
@@ -116,14 +115,14 @@ class Values(WithStream):
 
     def test_rows_and_result_records_are_in_column_order(self) -> None:
         select = "SELECT n AS z, DATE '2026-01-02' AS a FROM " + self.stream
-        self.client.execute_query("CREATE STREAM %s_out AS %s;" % (self.stream, select))
+        self.client.execute("CREATE STREAM %s_out AS %s;" % (self.stream, select))
         rows = self.client.query(select + " EMIT CHANGES LIMIT 1")
         self.client.append(self.stream, {"n": 7})
         self.assertEqual([rows.columns] + [list(row) for row in rows], [["z", "a"]] * 2)
         with self.client.stream_reader(self.stream + "_out") as reader:
             batch = next(reader)
-        self.assertEqual(batch.rows(), [{"z": 7, "a": "2026-01-02"}])
-        self.assertEqual(batch.records[0].row(native=True), {"z": 7, "a": date(2026, 1, 2)})
+        self.assertEqual(batch.rows(), [{"z": 7, "a": date(2026, 1, 2)}])
+        self.assertEqual(batch.records[0].row(), {"z": 7, "a": date(2026, 1, 2)})
 
 
 class Warnings(WithStream):
@@ -148,7 +147,7 @@ class Warnings(WithStream):
         self.assertEqual([(each.category, each.filename) for each in caught], [(hstreamdb.QueryWarning, __file__)])
 
     def test_a_warning_that_is_raised_loses_no_row(self) -> None:
-        self.client.execute_query("CREATE VIEW {0}_sum AS SELECT SUM(n) AS n FROM {0};".format(self.stream))
+        self.client.execute("CREATE VIEW {0}_sum AS SELECT SUM(n) AS n FROM {0};".format(self.stream))
         self.client.append(self.stream, {"n": 0})
         rows = self.client.query("SELECT 1 / n AS n FROM %s_sum" % self.stream)
         with warnings.catch_warnings():
@@ -169,7 +168,7 @@ class Lifetime(WithStream):
                     await client.append(self.stream, {"n": n})
                     self.assertEqual(await rows.all(), [{"n": n}])
                 rows = client.query(sql)
-                await client.execute_query("INSERT INTO %s (n) VALUES (5);" % self.stream)
+                await client.execute("INSERT INTO %s (n) VALUES (5);" % self.stream)
                 self.assertEqual(await rows.all(), [{"n": 5}])
 
         run(main())

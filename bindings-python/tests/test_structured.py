@@ -11,7 +11,7 @@ import unittest
 from typing import Any, Callable, Dict, List
 
 import hstreamdb
-from hstreamdb import hrecord_decode, hrecord_encode
+from hstreamdb._native import HRecord
 from seeding import SEED
 from test_values import WithStream
 
@@ -48,9 +48,17 @@ def as_stored(value: Any) -> Any:
     return value
 
 
+def encode(value: Dict[Any, Any]) -> bytes:
+    return bytes(HRecord(value))
+
+
+def decode(payload: bytes) -> Any:
+    return hstreamdb.ReceivedRecord(HRecord(payload)).json()
+
+
 def on_general_path(value: Dict[Any, Any]) -> bytes:
     """A subclass of `dict` is not converted directly."""
-    return hrecord_encode(collections.OrderedDict(value))
+    return encode(collections.OrderedDict(value))
 
 
 def python_calls(work: Callable[[], Any]) -> int:
@@ -69,45 +77,45 @@ class Conversion(unittest.TestCase):
         source = random.Random(SEED)
         for _ in range(1000):
             value = random_dict(source, 3)
-            encoded = hrecord_encode(value)
+            encoded = encode(value)
             self.assertEqual(encoded, on_general_path(value), value)
-            self.assertEqual(repr(hrecord_decode(encoded)), repr(as_stored(value)))
+            self.assertEqual(repr(decode(encoded)), repr(as_stored(value)))
 
     def test_dicts_with_the_same_fields_share_no_values(self) -> None:
         values = [{**ORDER, "id": n, name: [n]} for name in ("x", "y", "x") for n in range(4)]
-        decoded = [hrecord_decode(hrecord_encode(value)) for value in values]
+        decoded = [decode(encode(value)) for value in values]
         self.assertEqual(repr(decoded), repr(as_stored(values)))
         decoded[-1].clear()
-        self.assertEqual(hrecord_decode(hrecord_encode(values[-1])), values[-1])
+        self.assertEqual(decode(encode(values[-1])), values[-1])
 
     def test_more_names_than_the_cache_holds_come_back(self) -> None:
         value = {"field-%d" % n: n for n in range(5000)}
         for _ in range(3):
-            self.assertEqual(hrecord_decode(hrecord_encode(value)), value)
+            self.assertEqual(decode(encode(value)), value)
 
     def test_subclasses_and_other_keys_are_converted_as_json_does(self) -> None:
         level = enum.IntEnum("Level", "LOW HIGH")
         value = {"a": {1: level.HIGH, None: collections.Counter("xx")}, 2.5: True}
-        self.assertEqual(hrecord_decode(hrecord_encode(value)), json.loads(json.dumps(value)))
+        self.assertEqual(decode(encode(value)), json.loads(json.dumps(value)))
 
     def test_the_same_dicts_are_refused_with_the_same_message(self) -> None:
         nested: Any = 1
         for _ in range(29):
             nested = [nested]
-        self.assertEqual(hrecord_decode(hrecord_encode({"x": nested})), {"x": nested})
+        self.assertEqual(decode(encode({"x": nested})), {"x": nested})
         for value in [[nested], float("nan"), "\ud800", {"\ud800": 1}, object()]:
             messages = []
-            for encode in hrecord_encode, on_general_path:
+            for convert in encode, on_general_path:
                 with self.assertRaises((hstreamdb.InvalidArgumentError, TypeError)) as caught:
-                    encode({"a": 1, "x": value})
+                    convert({"a": 1, "x": value})
                 messages.append(repr(caught.exception))
             self.assertEqual(*messages)
-            self.assertEqual(hrecord_encode(ORDER), on_general_path(ORDER))
+            self.assertEqual(encode(ORDER), on_general_path(ORDER))
 
     def test_the_encodings_of_other_writers_are_read(self) -> None:
         # Concatenated messages are merged, and the last field of a name counts.
-        unsorted = hrecord_encode({"b": 1, "c": 2}) + hrecord_encode({"a": 3, "b": 4})
-        self.assertEqual(repr(hrecord_decode(unsorted)), "{'a': 3, 'b': 4, 'c': 2}")
+        unsorted = encode({"b": 1, "c": 2}) + encode({"a": 3, "b": 4})
+        self.assertEqual(repr(decode(unsorted)), "{'a': 3, 'b': 4, 'c': 2}")
         for value, expected in [
             (b"", None),
             (b"\x08\xff\x01", None),
@@ -115,14 +123,14 @@ class Conversion(unittest.TestCase):
             (b"\x78\x01\x20\x00", False),
         ]:
             entry = b"\x12%c%b\x0a\x01a" % (len(value), value)
-            self.assertEqual(hrecord_decode(b"\x0a%c%b" % (len(entry), entry)), {"a": expected})
+            self.assertEqual(decode(b"\x0a%c%b" % (len(entry), entry)), {"a": expected})
 
     def test_a_damaged_payload_is_a_codec_error(self) -> None:
-        encoded = hrecord_encode(ORDER)
+        encoded = encode(ORDER)
         not_finite = encoded.replace(struct.pack("<d", 0.075), struct.pack("<d", float("inf")))
         for damaged in encoded[:-1], encoded.replace(b"user-7", b"user-\xff"), not_finite:
             with self.assertRaises(hstreamdb.CodecError):
-                hrecord_decode(damaged)
+                decode(damaged)
 
 
 class CostPerRecord(WithStream):
@@ -137,16 +145,16 @@ class CostPerRecord(WithStream):
 
     def test_encoding_allocates_only_its_result(self) -> None:
         value = {"text": "x" * 100_000}
-        self.assertEqual(hrecord_encode(value), on_general_path(value))
+        self.assertEqual(encode(value), on_general_path(value))
         tracemalloc.start()
         self.addCleanup(tracemalloc.stop)
-        hrecord_encode(value)
+        encode(value)
         self.assertLess(tracemalloc.get_traced_memory()[1], 150_000)
 
     def test_decoding_allocates_no_field_names(self) -> None:
-        encoded, count = hrecord_encode(ORDER), 10_000
+        encoded, count = encode(ORDER), 10_000
         before = sys.getallocatedblocks()
-        decoded = [hrecord_decode(encoded) for _ in range(count)]
+        decoded = [decode(encoded) for _ in range(count)]
         # The dict, its table, two strings and a float.
         self.assertLess((sys.getallocatedblocks() - before) / len(decoded), 5.5)
 

@@ -321,7 +321,7 @@ class PushQuery(Sync):
                 self.fail("it has begun")
 
     def test_other_statements_and_closed_rows_are_refused(self):
-        with self.assertRaisesRegex(hstreamdb.errors.InvalidArgumentError, "execute_query"):
+        with self.assertRaisesRegex(hstreamdb.errors.InvalidArgumentError, "execute"):
             next(self.client.query("SHOW STREAMS;"))
         rows = self.client.query("SELECT * FROM s")
         rows.close()

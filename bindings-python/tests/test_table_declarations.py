@@ -14,7 +14,7 @@ class DeclaredTables(TableCase):
         super().setUp()
         self.pa = pa = library("pyarrow")
         self.stream += "_declared"
-        self.client.execute_query(f"CREATE STREAM {self.stream} ({COLUMNS})")
+        self.client.execute(f"CREATE STREAM {self.stream} ({COLUMNS})")
         self.schema = pa.schema(
             [
                 pa.field("id", pa.int32(), nullable=False),
@@ -26,8 +26,8 @@ class DeclaredTables(TableCase):
             ]
         )
 
-    def store(self, *records):
-        return self.client.append_many(self.stream, [json.dumps(record).encode() for record in records])
+    def store(self, *records, **options):
+        return self.client.append_many(self.stream, [json.dumps(record).encode() for record in records], **options)
 
     def select(self, items="*", rest="", params=None):
         return self.pa.table(self.client.select(f"SELECT {items} FROM {self.stream} {rest}", params))
@@ -52,7 +52,7 @@ class DeclaredTables(TableCase):
         self.assertEqual(self.select().to_pylist(), expected)
 
     def declare(self, columns):
-        self.client.execute_query(f"ALTER STREAM {self.stream} ADD COLUMNS ({columns})")
+        self.client.execute(f"ALTER STREAM {self.stream} ADD COLUMNS ({columns})")
 
     def test_the_values_give_the_scale_of_a_decimal_and_the_months_of_an_interval(self):
         self.declare("third DECIMAL, huge DECIMAL[], plain DECIMAL, term INTERVAL, pause INTERVAL")
@@ -85,11 +85,11 @@ class DeclaredTables(TableCase):
 
     def test_a_record_that_does_not_fit_ends_the_read(self):
         for record, says in [({"id": 1, "price": "cheap"}, "price"), ({"id": 2.5}, "id"), ({}, "not nullable")]:
-            (stored,) = self.store(record)
+            (stored,) = self.store(record, on_misfit="ignore")
             with self.assertRaisesRegex(Exception, f"record {stored}.*{says}"):
                 self.pa.table(self.client.single_shard_reader(self.stream, from_=stored, until="latest"))
 
     def test_a_given_schema_replaces_the_declaration(self):
-        self.store({"id": "not a number"})
+        self.store({"id": "not a number"}, on_misfit="ignore")
         table = self.pa.table(self.reader().as_table(self.pa.schema({"id": self.pa.string()})))
         self.assertEqual(table.to_pylist(), [{"id": "not a number"}])

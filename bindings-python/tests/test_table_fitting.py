@@ -14,7 +14,7 @@ VECTORS = Path(__file__).parents[2] / "tests/conformance/vectors/declared.json"
 class Fitting(TableCase):
     def declare(self, columns, kind="STREAM"):
         self.stream = self.unique().replace("-", "_")
-        self.client.execute_query(f"CREATE {kind} {self.stream} ({columns})")
+        self.client.execute(f"CREATE {kind} {self.stream} ({columns})")
 
     def select(self):
         return self.client.select(f"SELECT * FROM {self.stream}")
@@ -31,7 +31,7 @@ class Fitting(TableCase):
         self.append(table, convert=True)
         self.assertEqual(pa.table(self.reader().as_table(exact=True)).to_pylist(), table.to_pylist())
         for field in (field for field in fields if not fields[field]):
-            stored = self.client.append(self.stream, ("{%s}" % field).encode())
+            stored = self.client.append(self.stream, ("{%s}" % field).encode(), on_misfit="ignore")
             reader = self.client.single_shard_reader(self.stream, from_=stored, until="latest")
             with self.assertRaisesRegex(Exception, f"record {stored}", msg=field):
                 pa.table(reader.as_table(exact=True))
@@ -40,10 +40,10 @@ class Fitting(TableCase):
         self.declare("id INT PRIMARY KEY, qty INT, price DOUBLE", "TABLE")
         table = library("pyarrow").table({"id": [1, 2, 3], "qty": [1, 2.5, 3], "prize": [1, 2, 3]})
         with self.assertLogs("hstreamdb", "WARNING") as logs:
-            self.assertEqual(self.append(table), 3)
+            self.assertEqual(self.append(table, on_misfit="warn"), 3)
         self.assertRegex(logs.output[0], r'row 0: "prize" is not .* lacks price\s+row 1: column qty: .* INTEGER')
         with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, "row 1: column qty") as raised:
-            self.append(table.drop_columns("prize"), on_misfit="refuse")
+            self.append(table.drop_columns("prize"))
         self.assertEqual((raised.exception.errors[0][0], len(self.records())), (1, 4))
         self.new_stream()
         self.assertRaises(hstreamdb.FailedPreconditionError, self.append, table, convert=True)
@@ -62,7 +62,7 @@ class Fitting(TableCase):
             self.append(source, convert=True)
             self.assertEqual([record.json() for record in self.records()], rows)
         with self.assertLogs("hstreamdb", "WARNING") as logs:
-            self.append(pa.table(self.reader()))
+            self.append(pa.table(self.reader()), on_misfit="warn")
         self.assertIn("row 0: column j: JSON text is stored as a string", logs.output[0])
 
     def test_a_time_without_a_zone_returns_without_one(self):
@@ -76,7 +76,9 @@ class Fitting(TableCase):
     def test_plain_rows_are_checked_and_converted(self):
         pa, arrow = library("pyarrow"), library("hstreamdb.arrow")
         self.declare("day DATE")
-        with self.client.producer(self.stream) as producer, self.assertLogs("hstreamdb", "WARNING") as logs:
+        with self.client.producer(self.stream, on_misfit="warn") as producer, self.assertLogs(
+            "hstreamdb", "WARNING"
+        ) as logs:
             arrow.append(producer, pa.table({"day": ["soon"]}))
         self.assertIn("row 0: column day", logs.output[0])
 
@@ -100,3 +102,23 @@ class Fitting(TableCase):
         self.append(frame[:1], convert=True)
         plain, typed = self.records()
         self.assertEqual(plain.json(), typed.json())
+
+    def test_frames_follow_the_options_of_their_producer(self) -> None:
+        pd, frames, _ = library("pandas"), library("hstreamdb.frames"), library("pyarrow")
+        frame, undeclared = pd.DataFrame({"day": ["2027-01-02"], "extra": [1]}), self.stream
+        self.stream += "_declared"
+        client = self.client
+        with self.assertLogs("hstreamdb", "WARNING"):
+            client.execute(f"CREATE STREAM {self.stream} (day DATE)")
+            for append in (hstreamdb.sync.SyncProducer.append_table, frames.append):
+                with client.producer(self.stream) as producer:
+                    append(producer, frame)
+                    with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, "row 0: column day"):
+                        append(producer, frame.assign(day="soon"))
+                    append(producer, frame.assign(day="later"), on_misfit="ignore")
+                for stream in (self.stream, undeclared):
+                    with client.producer(stream, convert=True) as producer:
+                        append(producer, frame)
+            self.assertEqual(client.execute(f"SELECT * FROM {undeclared}"), frame.to_dict("records") * 2)
+        days = [record.value()["day"] for record in self.records()]
+        self.assertEqual(days, ["2027-01-02", "later", date(2027, 1, 2)] * 2)

@@ -246,7 +246,7 @@ class NonFiniteNumbers(TableCase):
             self.new_stream()
             self.append(table, nan=nan, key="x")
             records = self.records()
-            self.assertEqual([record.value()["x"] for record in records], [1.5, *stored])
+            self.assertEqual([record.json()["x"] for record in records], [1.5, *stored])
             self.assertEqual([record.key for record in records], ["1.5", "", "", ""])
             self.assertEqual(repr(pa.table(self.reader())["x"].to_pylist()), read)
         with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, 'row 1: field "x".*nan="keep" or nan="null"'):

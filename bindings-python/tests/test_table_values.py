@@ -82,7 +82,7 @@ class RoundTrip(TableCase):
         columns = {"c%02d" % n: pa.array([value, None, value], type) for n, (type, value, _) in enumerate(cases)}
         table = pa.table(columns).slice(1)
         self.assertEqual(self.append(table), 2)
-        nulls, values = [record.value() for record in self.records()]
+        nulls, values = [record.json() for record in self.records()]
         self.assertEqual(nulls, dict.fromkeys(columns))
         self.assertEqual(list(values.values()), [stored for _, _, stored in cases])
         self.client.append_many(self.stream, [json.dumps(nulls), json.dumps(values)])
@@ -105,7 +105,7 @@ class RoundTrip(TableCase):
         self.append(table.slice(1))
         wide = {"$numberDecimal": "1" * 50 + ".5"}
         expected = [[None, None, None, "a", [2, 3], wide], [7, None, 2, None, None, None]]
-        self.assertEqual([list(record.value().values()) for record in self.records()], expected)
+        self.assertEqual([list(record.json().values()) for record in self.records()], expected)
 
     def test_sql_reads_the_appended_types(self):
         self.append(pa.table({"t": [INSTANT], "price": [Decimal("12.50")], "big": [2**53 + 1]}))
@@ -299,7 +299,7 @@ class GivenSchema(TableCase):
         self.assertEqual(table.column_names, ["n", "@id", "@key", "@time"])
         self.assertEqual(table["@id"].to_pylist(), [str(record.id) for record in records])
         self.assertEqual(table["@key"].to_pylist(), ["a", ""])
-        rows = self.client.select("SELECT @time AS t FROM " + self.stream, native=True).all()
+        rows = self.client.select("SELECT @time AS t FROM " + self.stream).all()
         self.assertEqual(table["@time"].to_pylist(), [row["t"] for row in rows])
 
 

@@ -26,7 +26,7 @@ class WithoutLibraries(TableCase):
         source = self.reader()
         self.new_stream()
         self.assertEqual(self.append(source, key="user"), 100)
-        self.assertEqual([(each.key, each.value()) for each in self.records()], [(row["user"], row) for row in rows])
+        self.assertEqual([(each.key, each.json()) for each in self.records()], [(row["user"], row) for row in rows])
 
     def test_a_source_without_an_end_is_refused(self):
         self.new_stream(ROWS)

@@ -1,5 +1,6 @@
 """Tests the warnings about options that have no effect, and about surprising defaults."""
 
+import asyncio
 import logging
 import signal
 import threading
@@ -29,10 +30,10 @@ class Warnings(SubscriptionCase):
         self.client.producer(name, when_full="fail", when_full_timeout_ms=1)
         self.client.producer(name, when_full_timeout_ms=1, when_full="fail")
         with self.client.consumer(name) as consumer:
-            consumer.run(lambda _: consumer.stop(), expect="hrecord", ordered=False, order_by="key")
+            consumer.run(lambda _: consumer.stop(), ordered=False, order_by="key")
         wait_until(lambda: self.warnings("order_by has no effect"))
-        texts = ("=None is ignored", "compression_level has no", "when_full_timeout_ms has no", "expect has no")
-        self.assertEqual([len(self.warnings(text)) for text in texts], [1, 1, 2, 1])
+        texts = ("=None is ignored", "compression_level has no", "when_full_timeout_ms has no")
+        self.assertEqual([len(self.warnings(text)) for text in texts], [1, 1, 2])
 
     def test_workers_of_the_upstream_api(self):
         async def main():
@@ -41,39 +42,25 @@ class Warnings(SubscriptionCase):
         run(main())
         self.assertEqual(len(self.warnings("workers has no effect")), 1)
 
-    def fail_twice(self, subscription, **options):
-        with self.client.consumer(subscription) as consumer:
-            consumer.run_records(lambda record: consumer.stop() if record.payload else 1 / 0, **options)
-
-    def test_the_default_on_error_warns_once_if_it_delays_a_back_off_or_dead_letters(self):
-        expected = []
-        for policy, options, warns in (
-            ({}, {}, False),
-            ({"backoff_base_ms": 100}, {"on_error": "skip"}, False),
-            ({"backoff_base_ms": 100}, {"on_failure": lambda _: "skip"}, False),
-            ({"backoff_base_ms": 100}, {"retries": 1}, True),
-            ({"max_deliveries": 3}, {}, True),
-        ):
-            name = self.subscribe([b"", b"", b"end"], **policy)
-            self.fail_twice(name, **options)
-            expected += [name] * warns
-        wait_until(lambda: self.warnings(name))
-        lines = self.warnings("because on_error is not set; set it to nack")
-        self.assertEqual((len(lines), [name in line for name, line in zip(expected, lines)]), (2, [True, True]))
-
-    def test_a_handler_that_outlasts_the_stop_is_logged_and_not_acknowledged(self):
+    def test_a_coroutine_that_outlasts_the_stop_is_logged_and_not_acknowledged(self) -> None:
         name = self.subscribe([b"1"])
 
-        def block(record):
-            signal.getsignal(signal.SIGTERM)(signal.SIGTERM, None)
-            wait_until(lambda: self.warnings("the stop timed out while handlers were running"))
-            finished.append(record.payload)
+        async def main() -> None:
+            began = asyncio.Event()
 
-        finished = []
-        with self.client.consumer(name) as consumer:
-            consumer.stop_on_signal(0.4)
-            consumer.run_records(block)
-        self.assertEqual((finished, self.client.subscription_lag(name).records), ([b"1"], 1))
+            async def block(_record: hstreamdb.ReceivedRecord) -> None:
+                began.set()
+                await asyncio.Event().wait()
+
+            async with self.connect() as client, client.consumer(name) as consumer:
+                running = asyncio.ensure_future(consumer.run_records(block))
+                await began.wait()
+                self.assertEqual((await consumer.stop(0.05)).unfinished_handlers, 1)
+                await running
+
+        run(main())
+        wait_until(lambda: self.warnings("the stop timed out while handlers were running"))
+        self.assertEqual(self.client.subscription_lag(name).records, 1)
 
     def test_stop_on_signal_outside_the_main_thread(self):
         before = signal.getsignal(signal.SIGTERM)

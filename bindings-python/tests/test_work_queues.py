@@ -2,13 +2,13 @@
 
 import pickle
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from datetime import timedelta
 
 import hstreamdb
 from server_process import run
 from subscription_case import SubscriptionCase
-from timing import HANG_SECONDS
+from timing import HANG_SECONDS, wait_until
 
 
 class WorkQueues(SubscriptionCase):
@@ -76,16 +76,30 @@ class WorkQueues(SubscriptionCase):
             self.assertRegex(logs.output[-1], r"\(attempt 2\).*dead-letter stream")
         self.assertTrue(hstreamdb.ReceivedBatch([hstreamdb.ReceivedRecord(b"1", is_last_attempt=True)]).is_last_attempt)
 
+    def test_a_stop_waits_beyond_its_timeout_for_a_thread(self) -> None:
+        def outlast(_record: hstreamdb.ReceivedRecord, context: hstreamdb.HandlerContext) -> None:
+            stops.append(other_thread.submit(consumer.stop, 0.05))
+            wait_until(lambda: context.is_stopping)
+            self.assertFalse(wait(stops, timeout=0.2).done)
+
+        for concurrency in (1, 2):
+            name = self.subscribe([b"1"])
+            stops = []
+            with ThreadPoolExecutor(1) as other_thread, self.client.consumer(name) as consumer:
+                other_thread.submit(int).result()  # A thread that the handler starts may inherit its context.
+                consumer.run_records(outlast, with_context=True, concurrency=concurrency)
+            self.assertEqual(stops[0].result().unfinished_handlers, 0)
+            self.assertEqual(self.client.subscription_lag(name).records, 0)
+
     def test_a_thread_that_outlasts_the_stop_acknowledges_its_record(self) -> None:
         def outlast(_record: hstreamdb.ReceivedRecord) -> None:
             unfinished.append(other_thread.submit(consumer.stop, 0.05).result().unfinished_handlers)
 
         for concurrency in (1, 2):
             name, unfinished = self.subscribe([b"1"]), []
-            leased = self.client.consumer(name, redeliver_on_lease_end=True)
-            with ThreadPoolExecutor(1) as other_thread, leased as consumer:
+            with ThreadPoolExecutor(1) as other_thread, self.client.consumer(name) as consumer:
                 other_thread.submit(int).result()  # A thread that the handler starts may inherit its context.
-                consumer.run_records(outlast, concurrency=concurrency)
+                consumer.run_records(outlast, concurrency=concurrency, stop_waits_for_calls=False)
             self.assertEqual((unfinished, self.client.subscription_lag(name).records), ([1], 0))
 
     def test_a_handler_nacks_and_rejects_and_the_policy_rejects_a_failure(self):

@@ -8,13 +8,12 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// Maps client options to command-line flags.
-const OPTIONS: [(&str, &str); 7] = [
+const OPTIONS: [(&str, &str); 6] = [
     ("url", "--service-url"),
     ("tls_ca_path", "--tls-ca"),
     ("tls_cert_path", "--tls-cert"),
     ("tls_key_path", "--tls-key"),
     ("auth_token", "--token"),
-    ("edition", "--edition"),
     ("on_misfit", "--on-misfit"),
 ];
 
@@ -62,6 +61,7 @@ pub(crate) struct Access {
     pub tls_key: Option<PathBuf>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
+    /// A saved context may have this field. It is only checked.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub edition: Option<u16>,
 }
@@ -116,7 +116,7 @@ impl Access {
         };
         let mut builder = Client::builder().url(format!("{scheme}{}", self.service_url));
         if let Some(path) = &self.tls_ca {
-            builder = builder.tls(true)?.ca_path(path).map_err(with_options)?;
+            builder = builder.ca_path(path).map_err(with_options)?;
         }
         if let (Some(chain), Some(key)) = (&self.tls_cert, &self.tls_key) {
             if !self.is_secure() {
@@ -128,9 +128,6 @@ impl Access {
         }
         if let Some(token) = &self.token {
             builder = builder.auth_token(token).map_err(with_options)?;
-        }
-        if let Some(year) = self.edition {
-            builder = builder.edition(year);
         }
         Ok(builder)
     }

@@ -5,7 +5,8 @@ use crate::table::table;
 use crate::text::{plain, plain_json};
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use hstreamdb::{AdminAnswer, Client, Error, ErrorKind};
+use hstreamdb::admin::AdminAnswer;
+use hstreamdb::{Client, Error, ErrorKind};
 use serde_json::Value as Json;
 use std::process::ExitCode;
 
@@ -14,7 +15,7 @@ pub(crate) struct Admin {
     /// Id of the node to ask; statistics cover only that node [default: any]
     #[arg(long, value_name = "ID")]
     node: Option<u32>,
-    /// The command, such as `sub lag NAME`; add `--help` for its usage
+    /// The command, such as `sub describe NAME`; add `--help` for its usage
     #[arg(required = true, trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     words: Vec<String>,
 }
@@ -45,7 +46,7 @@ impl Admin {
                 let object =
                     |row: &Vec<String>| Json::from_iter(headers.iter().cloned().zip(row.iter().cloned()));
                 let json: Vec<Json> = rows.iter().map(object).collect();
-                show.either(json, || of_records(&headers, &rows))
+                show.either(json, || table(&headers, &rows))
             }
             AdminAnswer::Plain(text) => show.either(text.trim_end(), || plain(text.trim_end())),
             AdminAnswer::Error(text) => bail!(text),
@@ -70,15 +71,6 @@ fn misused(error: Error, show: Show) -> ExitCode {
     ExitCode::from(2)
 }
 
-/// Draws the table without its batch columns, because users think in records. JSON output keeps them.
-fn of_records(headers: &[String], rows: &[Vec<String>]) -> String {
-    let is_shown: Vec<bool> = headers.iter().map(|header| !header.contains("Batch")).collect();
-    let shown = |row: &[String]| -> Vec<String> {
-        row.iter().zip(&is_shown).filter(|(_, is_shown)| **is_shown).map(|(cell, _)| cell.clone()).collect()
-    };
-    table(shown(headers), rows.iter().map(|row| shown(row)))
-}
-
 /// Joins the words into a shell-quoted command line. The `server` prefix of upstream tools is optional here.
 fn command(words: &[String]) -> Result<String> {
     let words = words.iter().map(String::as_str);
@@ -94,7 +86,7 @@ mod tests {
     #[test]
     fn command_line_quotes_arguments_and_adds_server_prefix() {
         let line = |words: &[&str]| command(&words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>());
-        assert_eq!(line(&["sub", "lag", "my sub"]).unwrap(), "server sub lag 'my sub'");
+        assert_eq!(line(&["sub", "describe", "my sub"]).unwrap(), "server sub describe 'my sub'");
         assert_eq!(line(&["server", "status"]).unwrap(), "server status");
         assert!(line(&["a\0"]).is_err());
     }

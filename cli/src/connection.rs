@@ -2,12 +2,10 @@
 
 use crate::access::Access;
 use crate::contexts;
-use crate::defaults::Defaults;
 use crate::show::Show;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use hstreamdb::Client;
-use hstreamdb_proto::edition::Edition;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -46,9 +44,6 @@ pub(crate) struct Connection {
     /// Authentication token, sent as `authorization: Basic <token>`
     #[arg(long, global = true, help_heading = HEADING, env = TOKEN, hide_env_values = true)]
     token: Option<String>,
-    /// Use the defaults of an edition: 2028, or the earlier 2027
-    #[arg(long, global = true, help_heading = HEADING, env = "HSTREAM_EDITION", value_name = "YEAR")]
-    edition: Option<Edition>,
     /// Seconds to keep retrying while no server responds
     #[arg(long, global = true, help_heading = HEADING, value_name = "SECONDS", default_value_t = 60)]
     retry_timeout: u64,
@@ -85,11 +80,8 @@ impl Connection {
     ///
     /// # Errors
     /// An option is invalid, no node responded in time, or the token was rejected.
-    pub(crate) async fn open(&self, show: Show) -> Result<(Client, Defaults)> {
-        let access = self.access()?;
-        let client = access.open(Duration::from_secs(self.retry_timeout), !show.json).await?;
-        // The client has refused an unknown year.
-        Ok((client, Defaults(access.edition.and_then(|year| year.to_string().parse().ok()))))
+    pub(crate) async fn open(&self, show: Show) -> Result<Client> {
+        self.access()?.open(Duration::from_secs(self.retry_timeout), !show.json).await
     }
 
     /// Merges the options with the context. An address on the command line disables the current context, so that its
@@ -112,7 +104,7 @@ impl Connection {
             tls_cert: self.tls_cert.clone().or(kept.tls_cert),
             tls_key: self.tls_key.clone().or(kept.tls_key),
             token: self.token.clone().or(kept.token),
-            edition: self.edition.map(Edition::year).or(kept.edition),
+            edition: None,
         })
     }
 
@@ -128,7 +120,7 @@ impl Connection {
             tls_cert: absolute(&self.tls_cert)?,
             tls_key: absolute(&self.tls_key)?,
             token: self.token.clone().filter(|token| std::env::var(TOKEN).as_ref() != Ok(token)),
-            edition: self.edition.map(Edition::year),
+            edition: None,
         })
     }
 
@@ -156,7 +148,7 @@ impl Destination {
 
     /// # Errors
     /// As for [`Connection::open`].
-    pub(crate) async fn open(&self, source: &Client, defaults: Defaults) -> Result<Client> {
+    pub(crate) async fn open(&self, source: &Client) -> Result<Client> {
         let access = match (&self.to_service_url, &self.to_context) {
             (Some(url), _) => Access {
                 service_url: url.clone(),
@@ -169,7 +161,6 @@ impl Destination {
             (None, Some(name)) => contexts::find(name)?,
             (None, None) => return Ok(source.clone()),
         };
-        let access = Access { edition: defaults.0.map(Edition::year).or(access.edition), ..access };
         access.open(Duration::ZERO, false).await.context("the destination cluster")
     }
 }

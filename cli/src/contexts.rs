@@ -15,7 +15,7 @@ use std::process::ExitCode;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Contexts {
-    /// Save the address, token, TLS files and edition as a context: `context add prod --service-url hstreams://db1`
+    /// Save the address, token and TLS files as a context: `context add prod --service-url hstreams://db1`
     Add {
         /// Name of the context
         name: String,
@@ -72,7 +72,7 @@ impl Contexts {
 /// # Errors
 /// The context does not exist, or the file cannot be read.
 pub(crate) fn find(name: &str) -> Result<Access> {
-    ContextFile::read()?.find(name)
+    ContextFile::read()?.usable(name)
 }
 
 /// The context named by HSTREAM_CONTEXT, or else the selected one.
@@ -82,7 +82,7 @@ pub(crate) fn find(name: &str) -> Result<Access> {
 pub(crate) fn current() -> Result<Option<Access>> {
     let kept = ContextFile::read()?;
     let named = std::env::var("HSTREAM_CONTEXT").ok().filter(|name| !name.is_empty());
-    named.or_else(|| kept.current.clone()).map(|name| kept.find(&name)).transpose()
+    named.or_else(|| kept.current.clone()).map(|name| kept.usable(&name)).transpose()
 }
 
 /// HSTREAM_CONFIG, or hstream/contexts.json in the user's configuration directory. `None` without a home directory.
@@ -138,6 +138,17 @@ impl ContextFile {
             }
             None => bail!("there is no context {name:?}; there are {}", known()),
         }
+    }
+
+    /// Finds a context to connect with.
+    fn usable(&self, name: &str) -> Result<Access> {
+        let access = self.find(name)?;
+        if let Some(year) = access.edition
+            && let Err(reason) = hstreamdb_proto::edition::check(&year.to_string())
+        {
+            bail!("context {name:?}: {reason}; save the context again with `hstream context add`");
+        }
+        Ok(access)
     }
 
     fn show(&self, show: Show) -> Result<ExitCode> {

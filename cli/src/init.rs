@@ -4,7 +4,8 @@ use crate::show::Show;
 use crate::text::plain;
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use hstreamdb::{AdminAnswer, Client};
+use hstreamdb::Client;
+use hstreamdb::admin::AdminAnswer;
 use std::process::ExitCode;
 use std::time::Duration;
 

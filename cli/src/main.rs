@@ -13,7 +13,7 @@ mod connection;
 mod connector;
 mod contexts;
 mod copy;
-mod defaults;
+mod decoding;
 mod doctor;
 mod error;
 mod formula;
@@ -44,10 +44,11 @@ mod text;
 mod waiting;
 
 use anyhow::{Context as _, Result};
-use clap::{ArgAction, CommandFactory as _, Parser, Subcommand};
+use clap::{Arg, ArgAction, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;
 use connection::Connection;
 use hstreamdb::bindings::{Spelling, spell_options};
+use hstreamdb_proto::edition;
 use show::Show;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -71,7 +72,7 @@ struct Arguments {
     #[arg(long, global = true, display_order = GLOBAL_OPTION_ORDER)]
     json: bool,
     /// Print the version
-    #[arg(long, short = 'v', short_alias = 'V', action = ArgAction::Version)]
+    #[arg(long, short = 'v', action = ArgAction::Version)]
     version: Option<bool>,
     #[command(subcommand)]
     command: Command,
@@ -154,8 +155,7 @@ enum Command {
 #[tokio::main(worker_threads = 2)]
 async fn main() -> ExitCode {
     spell_options(Spelling::Own(access::flag_of));
-    // Usage goes to stderr with exit code 2, help and version to stdout with 0.
-    let arguments = Arguments::parse();
+    let arguments = parse_arguments();
     match run(&arguments).await {
         Ok(code) => code,
         Err(error) if error.is::<ReaderGone>() => ExitCode::SUCCESS,
@@ -168,6 +168,16 @@ async fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Usage goes to stderr with exit code 2, help and version to stdout with 0.
+fn parse_arguments() -> Arguments {
+    // Not a field of `Arguments`, because completion scripts also list hidden options.
+    let checked = Arg::new("edition").long("edition").env("HSTREAM_EDITION").value_name("YEAR");
+    let checked = checked.global(true).hide(true).value_parser(edition::check);
+    let mut command = Arguments::command().arg(checked);
+    let matches = command.get_matches_mut();
+    Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit())
 }
 
 async fn run(arguments: &Arguments) -> Result<ExitCode> {
@@ -183,16 +193,16 @@ async fn run(arguments: &Arguments) -> Result<ExitCode> {
         Command::Call(command) if command.is_list() => return command.list(show),
         _ => {}
     }
-    let (client, defaults) = connection.open(show).await?;
+    let client = connection.open(show).await?;
     let outcome = match &arguments.command {
         Command::Append(command) => command.run(&client, show).await,
         Command::Read(command) => command.run(&client, show).await,
         Command::Tail(command) => command.run(&client, show).await,
         Command::Subscribe(command) => command.run(&client, show).await,
         Command::Sql(command) => command.run(&client, show).await,
-        Command::Copy(command) => command.run(&client, defaults, show).await,
-        Command::Stream(command) => command.run(&client, defaults, show).await,
-        Command::Subscription(command) => command.run(&client, defaults, show).await,
+        Command::Copy(command) => command.run(&client, show).await,
+        Command::Stream(command) => command.run(&client, show).await,
+        Command::Subscription(command) => command.run(&client, show).await,
         Command::Queue(command) => command.run(&client, show).await,
         Command::Stats(command) => command.run(&client, show).await,
         Command::Storage { name } => storage::run(&client, name.as_deref(), show).await,

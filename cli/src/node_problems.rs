@@ -1,6 +1,7 @@
 //! Asks the nodes for their problems, such as a full disk.
 
-use hstreamdb::{AdminAnswer, Client, Node, NodeState};
+use hstreamdb::admin::AdminAnswer;
+use hstreamdb::{Client, Node, NodeState};
 use serde::Serialize;
 use std::time::Duration;
 use tokio::task::JoinSet;

@@ -1,7 +1,7 @@
 //! `hstream stream`: manages streams.
 
 use crate::append::{self, Append};
-use crate::defaults::Defaults;
+use crate::decoding::InputEncoding;
 use crate::read;
 use crate::show::{Show, options};
 use crate::storage::change_log_note;
@@ -9,7 +9,8 @@ use crate::stream_storage;
 use crate::table::table;
 use anyhow::{Result, bail};
 use clap::Subcommand;
-use hstreamdb::{Client, Offset, ReadFrom, TrimOptions, bindings::Value};
+use hstreamdb::admin::TrimOptions;
+use hstreamdb::{Client, Offset, ReadFrom, bindings::Value};
 use hstreamdb_proto::parse::duration;
 use std::process::ExitCode;
 
@@ -23,14 +24,17 @@ pub(crate) enum Stream {
     },
     /// Show the settings and the size of a stream
     Describe(Name),
-    /// Create a stream
+    /// Create a stream unless it exists
+    #[command(
+        after_help = "For an existing stream, another --shards is an error, and other differences give a warning."
+    )]
     Create {
         #[command(flatten)]
         stream: Name,
         /// Replication factor [default: the server's setting]
         #[arg(long, short)]
         replication_factor: Option<u32>,
-        /// Retention period, such as 7d or a number of seconds; 0 is unlimited [default: 0 with --edition, else 7d]
+        /// Retention period, such as 7d or a number of seconds; 0 is unlimited [default: 0]
         #[arg(long, short, value_parser = duration::seconds)]
         backlog_duration: Option<u32>,
         /// Number of shards; records are ordered within a shard [default: 1]
@@ -42,9 +46,6 @@ pub(crate) enum Stream {
         /// Time for which the stream remembers an idempotency key, such as 1h [default: 2m]
         #[arg(long, value_name = "DURATION", value_parser = duration::seconds)]
         idempotency_window: Option<u32>,
-        /// Succeed if the stream exists; another --shards is an error, and other differences give a warning
-        #[arg(long)]
-        if_not_exists: bool,
     },
     /// Change the retention or the idempotency window of a stream; a lower retention deletes records immediately
     #[command(group = clap::ArgGroup::new("limits").required(true).multiple(true))]
@@ -121,6 +122,8 @@ pub(crate) enum Stream {
         /// Separator between key and record; \t is a tab
         #[arg(long, default_value = "@", value_parser = append::separator)]
         separator: String,
+        #[command(flatten)]
+        encoding: InputEncoding,
         /// Seconds between retries
         #[arg(long, value_name = "SECONDS", default_value_t = 5)]
         retry_interval: u32,
@@ -165,7 +168,7 @@ pub(crate) struct Part {
 }
 
 impl Stream {
-    pub(crate) async fn run(&self, client: &Client, defaults: Defaults, show: Show) -> Result<ExitCode> {
+    pub(crate) async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
         match self {
             Stream::List { prefix } => {
                 show.call(client, "list_streams", [("prefix", prefix.clone().into())]).await
@@ -195,15 +198,13 @@ impl Stream {
                 shards,
                 retention_bytes,
                 idempotency_window,
-                if_not_exists,
             } => {
                 let options = options([
                     ("replication_factor", (*replication_factor).into()),
-                    ("backlog_duration_secs", backlog_duration.or(defaults.backlog_duration_secs()).into()),
+                    ("backlog_duration_secs", (*backlog_duration).into()),
                     ("shard_count", (*shards).into()),
                     ("retention_bytes", (*retention_bytes).into()),
                     ("idempotency_window_secs", (*idempotency_window).into()),
-                    ("if_not_exists", if_not_exists.then_some(true).into()),
                 ]);
                 let arguments = [("name", stream.name.as_str().into()), ("options", options)];
                 show.call(client, "create_stream", arguments).await
@@ -245,8 +246,9 @@ impl Stream {
                 let note = change_log_note(client, show, &stream.name).await;
                 show.either(Value::Null, || format!("Done.{note}"))
             }
-            Stream::Append { stream, separator, retry_interval, retry_limit } => {
-                let append = Append::of_lines(&stream.name, separator, *retry_interval, *retry_limit);
+            Stream::Append { stream, separator, encoding, retry_interval, retry_limit } => {
+                let append =
+                    Append::of_lines(&stream.name, separator, *encoding, *retry_interval, *retry_limit);
                 append.run(client, show).await
             }
             Stream::ReadAll { stream, part } => part.read(client, show, &stream.name, None).await,

@@ -6,7 +6,8 @@ use crate::table::table;
 use crate::text::{plain, size};
 use anyhow::Result;
 use chrono::{DateTime, SecondsFormat};
-use hstreamdb::{AlterStreamOptions, Client, ErrorKind, StreamHolder, StreamStorage, bindings::Value};
+use hstreamdb::admin::{AlterStreamOptions, StreamHolder, StreamStorage};
+use hstreamdb::{Client, ErrorKind, bindings::Value};
 use serde_json::Value as Json;
 use std::process::ExitCode;
 
@@ -146,7 +147,7 @@ pub(crate) async fn lower_replicas(
     show.either(Value::from(lowered), || text)
 }
 
-fn replica_table(streams: &[hstreamdb::StreamReplicas]) -> String {
+fn replica_table(streams: &[hstreamdb::admin::StreamReplicas]) -> String {
     let rows = streams.iter().map(|stream| [stream.name.clone(), stream.replication_factor.to_string()]);
     table(["Stream Name", "Replica"], rows)
 }

@@ -1,6 +1,5 @@
 //! `hstream subscription`: manages subscriptions.
 
-use crate::defaults::Defaults;
 use crate::read;
 use crate::retries::{Retries, milliseconds};
 use crate::show::{Show, options};
@@ -9,7 +8,8 @@ use crate::text::plain;
 use anyhow::Result;
 use chrono::{DateTime, SecondsFormat};
 use clap::{Args, Subcommand};
-use hstreamdb::{Client, Offset, RecordId, SubscriptionLag, SubscriptionStatus, bindings::Value};
+use hstreamdb::admin::{SubscriptionLag, SubscriptionStatus};
+use hstreamdb::{Client, Offset, RecordId, bindings::Value};
 use hstreamdb_proto::parse::duration;
 use serde_json::{Value as Json, json};
 use std::process::ExitCode;
@@ -24,7 +24,11 @@ pub(crate) enum Subscription {
     },
     /// Show a subscription and its position in each shard
     Describe(Id),
-    /// Create a subscription
+    /// Create a subscription unless it exists
+    #[command(
+        after_help = "For an existing subscription, another stream, order or sharing is an error, and other \
+                            differences give a warning."
+    )]
     Create(Create),
     /// Change the settings; all but --shared and --strict-order can change while consumers run
     #[command(after_help = "--backoff-max 0s selects 10m.")]
@@ -72,13 +76,13 @@ pub(crate) struct Create {
     /// Stream to subscribe to
     #[arg(long)]
     stream: String,
-    /// Time until an unacknowledged record is redelivered, such as 10m or a number of seconds [default: 60]
+    /// Time until an unacknowledged record is redelivered, such as 10m or a number of seconds [default: 10m]
     #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
     ack_timeout: Option<u32>,
     /// Maximum number of unacknowledged records [default: 10000]
     #[arg(long, value_name = "NUMBER")]
     max_unacked_records: Option<u32>,
-    /// Start position [default: earliest with --edition, otherwise latest]
+    /// Start position [default: earliest]
     #[arg(long, value_parser = ["earliest", "latest"])]
     offset: Option<String>,
     /// Redeliver a disconnected consumer's records immediately instead of after the ack timeout
@@ -105,10 +109,6 @@ pub(crate) struct Create {
     /// Keep the stream's records until they are acknowledged, beyond its retention time and size limit
     #[arg(long)]
     hold_records: bool,
-    /// Succeed if the subscription exists; another stream, order or sharing is an error, and other differences give a
-    /// warning
-    #[arg(long)]
-    if_not_exists: bool,
 }
 
 #[derive(Debug, Args)]
@@ -152,7 +152,7 @@ struct Settings {
 }
 
 impl Subscription {
-    pub(crate) async fn run(&self, client: &Client, defaults: Defaults, show: Show) -> Result<ExitCode> {
+    pub(crate) async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
         let one = |id: &Id| ("subscription", Value::from(id.id.as_str()));
         match self {
             Subscription::List { prefix } => {
@@ -160,15 +160,10 @@ impl Subscription {
             }
             Subscription::Describe(id) => show.call(client, "get_subscription", [one(id)]).await,
             Subscription::Create(create) => {
-                // The client would take the default for a given value, and compare it with the existing setting.
-                let exists = defaults.accepts_existing_subscription()
-                    && client.subscription_exists(&create.subscription.id).await.unwrap_or(false);
-                let ack_timeout = create.ack_timeout.or(defaults.ack_timeout_secs().filter(|_| !exists));
                 let options = options([
-                    ("ack_timeout_secs", ack_timeout.into()),
+                    ("ack_timeout_secs", create.ack_timeout.into()),
                     ("max_unacked_records", create.max_unacked_records.into()),
                     ("offset", create.offset.clone().into()),
-                    ("if_not_exists", create.if_not_exists.then_some(true).into()),
                     // Send these options only if they are set, because servers that do not support them reject them.
                     ("redeliver_on_disconnect", create.redeliver_on_disconnect.then_some(true).into()),
                     ("dead_letter_stream", create.dead_letter_stream.clone().into()),
@@ -230,12 +225,12 @@ impl Subscription {
     }
 }
 
-/// Prints the result of a seek. The JSON has the format of `hstream admin sub seek`.
+/// Prints the result of a seek.
 fn show_positions(next: &[RecordId], show: Show) -> Result<ExitCode> {
     let object = |id: &RecordId| {
         let shard = id.shard_id.to_string();
         let batch = id.batch_id.to_string();
-        json!({ "Shard ID": shard, "First Batch": batch, "First Record": id.to_string() })
+        json!({ "shard_id": shard, "first_batch": batch, "first_record": id.to_string() })
     };
     let rows = next.iter().map(|id| [id.shard_id.to_string(), id.to_string()]);
     show.either(next.iter().map(object).collect::<Json>(), || table(["Shard ID", "First Record"], rows))

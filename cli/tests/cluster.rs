@@ -4,6 +4,9 @@ use hstream_testkit::{ServerOptions, ServerProcess};
 use std::io::Write as _;
 use std::process::{Child, Command, Output, Stdio};
 
+/// A part of the note about numbers in a table without types.
+pub const TYPES_HINT: &str = "all cells are stored as text";
+
 pub struct Cluster {
     pub url: String,
     pub dir: tempfile::TempDir,
@@ -46,6 +49,16 @@ impl Cluster {
         let (code, stdout, stderr) = self.run(words);
         assert_eq!(code, Some(0), "{words:?}: {stderr}");
         assert_eq!(stderr, "", "{words:?}");
+        stdout
+    }
+
+    /// Like [`Cluster::printed`], for the append of a table with numbers that are stored as text.
+    pub fn printed_with_hint(&self, words: &[&str]) -> String {
+        let (code, stdout, stderr) = self.run(words);
+        assert!(
+            code == Some(0) && stderr.lines().count() == 1 && stderr.contains(TYPES_HINT),
+            "{words:?}: {stderr}"
+        );
         stdout
     }
 

@@ -63,13 +63,13 @@ fn admin_commands_print_tables_help_and_errors() {
     assert_eq!(stdout(&admin(&["--node", "7", "status"])), status);
     let help = stdout(&admin(&["help"]));
     assert!(help.contains("sub") && help.contains("stats"), "{help}");
-    let help = stdout(&admin(&["sub", "lag", "--help"]));
+    let help = stdout(&admin(&["sub", "create", "--help"]));
     assert!(help.contains("Usage"), "{help}");
     for (words, code, says) in [
         (&["fly"][..], 2, "fly"),
-        (&["sub", "seek", "x"], 2, "Usage: hstream admin sub seek --to"),
-        (&["sub", "seek", "x", "--to", "soon"], 2, "earliest, latest"),
-        (&["sub", "lag", "no such one"], 1, "no such one"),
+        (&["sub", "create", "x"], 2, "Usage: hstream admin sub create --stream"),
+        (&["sub", "create", "x", "--stream", "s", "--offset", "soon"], 2, "earliest, latest"),
+        (&["sub", "describe", "no such one"], 1, "no such one"),
         (&["--node", "8", "status"], 1, "there is no node 8"),
     ] {
         let output = admin(words);

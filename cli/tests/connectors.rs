@@ -78,7 +78,9 @@ fn create_says_why_no_records_are_expected() {
         r#"{"found":"one"}"#,
     ]);
     assert!(printed.contains("1 record") && !printed.contains("1 records"), "{printed}");
-    let (code, _, stderr) = cluster.run(&["connector", "create", "z", "--source", "people"]);
+    let again = ["connector", "create", "z", "--source", "people", "--config"];
+    cluster.printed(&[&again[..], &[r#"{"found":"one"}"#]].concat());
+    let (code, _, stderr) = cluster.run(&[&again[..], &[r#"{"found":"none"}"#]].concat());
     assert!(code == Some(1) && stderr.contains("`hstream connector delete z`"), "{stderr}");
 }
 

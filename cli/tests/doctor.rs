@@ -81,7 +81,7 @@ fn certificates_are_explained() {
 fn a_held_change_log_is_named_everywhere_and_fails_doctor_only_on_request() {
     let cluster = Cluster::start(&[]);
     let sql = "CREATE TABLE t (id INTEGER PRIMARY KEY); CREATE VIEW v AS SELECT COUNT(*) AS n FROM t; \
-               SELECT * FROM v; TERMINATE QUERY v; INSERT INTO t VALUES (1) WITH (WAIT = TRUE);";
+               SELECT * FROM v; TERMINATE QUERY v; INSERT INTO t VALUES (1);";
     assert_eq!(cluster.run(&["sql", "-e", sql]).0, Some(0));
     for words in ["storage", "stream describe t", "stream trim t --before latest --force"] {
         let printed = cluster.printed(&Vec::from_iter(words.split(' ')));

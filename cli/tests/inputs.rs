@@ -1,8 +1,8 @@
 //! Tests of `append` with files in the formats that programs and spreadsheets produce.
 
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, TYPES_HINT};
 
-/// Appends a file and returns the exit code, the stream's records and stderr.
+/// Appends a file and returns the exit code, the stream's records, and stderr without the hint about types.
 fn appended(name: &str, bytes: impl AsRef<[u8]>, more: &[&str]) -> (Option<i32>, String, String) {
     thread_local!(static CLUSTER: Cluster = Cluster::start(&[]));
     CLUSTER.with(|cluster| {
@@ -11,7 +11,7 @@ fn appended(name: &str, bytes: impl AsRef<[u8]>, more: &[&str]) -> (Option<i32>,
         let (code, _, stderr) = cluster.run(&[&["append", "s", name][..], more].concat());
         let records = cluster.printed(&["read", "s"]);
         cluster.printed(&["stream", "delete", "s"]);
-        (code, records, stderr)
+        (code, records, stderr.split_inclusive('\n').filter(|line| !line.contains(TYPES_HINT)).collect())
     })
 }
 
@@ -99,6 +99,30 @@ fn binary_input_is_refused_with_advice() {
     let (code, ..) = cluster.with_input(&["append", "s", "-f", "lines"], b"\x1f\x8b\x08\0a\nb\n");
     assert_eq!(code, Some(0));
     assert_eq!(cluster.command(&["read", "s"]).output().unwrap().stdout, b"\x1f\x8b\x08\0a\nb\n");
+}
+
+#[test]
+fn text_in_an_unnamed_encoding_is_refused_with_the_option() {
+    let cluster = Cluster::start(&[("s", 1)]);
+    for text in ["{\"a\":\"ü\"}\n", "流\n水\n"] {
+        for order in [u16::to_le_bytes, u16::to_be_bytes] {
+            let bytes: Vec<u8> = text.encode_utf16().flat_map(order).collect();
+            cluster.file("wide", &bytes);
+            let formats = ["lines", "json", "csv", "records"];
+            let from_file = formats.map(|format| cluster.run(&["append", "s", "wide", "-f", format]));
+            let commands = [&["append", "s"][..], &["stream", "append", "s"]];
+            let piped = commands.map(|words| cluster.with_input(words, &bytes));
+            for (code, _, stderr) in from_file.into_iter().chain(piped) {
+                assert!(code == Some(1) && stderr.contains("add --encoding utf-16le"), "{text:?}: {stderr}");
+            }
+        }
+    }
+    assert_eq!(cluster.printed(&["read", "s"]), "");
+    for (name, bytes) in [("o.csv", &b"a\nZ\xfcrich\n"[..]), ("o.ndjson", b"{\"a\":\"Z\xfcrich\"}\n")] {
+        let (code, records, stderr) = appended(name, bytes, &[]);
+        assert!(code == Some(1) && records.is_empty() && stderr.contains("--encoding"), "{stderr}");
+        assert_eq!(appended(name, bytes, &["--encoding", "windows-1252"]).1, "{\"a\":\"Zürich\"}\n");
+    }
 }
 
 #[test]
@@ -207,7 +231,7 @@ fn equal_numbers_give_the_same_key() {
         .file("a.ndjson", "{\"id\":7,\"n\":1}\n{\"id\":7.0,\"n\":2}\n{\"id\":7e0,\"n\":3}\n{\"id\":1e3}\n");
     cluster.file("b.csv", "id,n\n7,4\n 7,5\n7.0,6\n007,7\n");
     cluster.printed(&["append", "s", "--key-from", "id", "a.ndjson"]);
-    cluster.printed(&["append", "s", "--key-from", "id", "b.csv"]);
+    cluster.printed_with_hint(&["append", "s", "--key-from", "id", "b.csv"]);
     cluster.printed(&["append", "s", "--key-from", "id", "--typed", "b.csv"]);
     let keys = |key| cluster.printed(&["read", "s", "--key", key]).lines().count();
     assert_eq!((keys("7"), keys("007"), keys("1000")), (9, 2, 1));

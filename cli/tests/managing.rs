@@ -66,8 +66,9 @@ fn a_work_queue_is_created_measured_moved_and_redriven() {
     assert_eq!((&lag["records"], &lag["shards"][0]["unacked_records"]), (&json!(1), &json!(0)), "{lag}");
     let shown = cluster.printed(&["sub", "lag", "x"]);
     assert!(shown.lines().any(|line| line.starts_with("| total") && line.contains("| 1 ")), "{shown}");
-    let seek = ["sub", "seek", "x", "--to", "earliest"];
-    assert_eq!(json(&cluster, &seek), json(&cluster, &[&["admin"], &seek[..]].concat()));
+    let moved = json(&cluster, &["sub", "seek", "x", "--to", "earliest"]);
+    let part = |name: &str| moved[0][name].as_str().unwrap_or_else(|| panic!("{name}: {moved}"));
+    assert_eq!(part("first_record"), format!("{}-{}-0", part("shard_id"), part("first_batch")));
 
     let mut consumer = cluster.spawn(&["subscribe", "x", "--ack", "none"]);
     assert_eq!(cluster.printed(&["read", "dead", "--from", "earliest", "--follow", "-n", "1"]), "poison\n");
@@ -105,7 +106,7 @@ fn stats_lookups_and_generic_calls_print_json() {
         assert_eq!(json(&cluster, words)["id"], 1, "{words:?}");
     }
     let calls = json(&cluster, &["call"]);
-    assert!(calls.as_array().unwrap().iter().any(|call| call["name"] == "execute_view_query"));
+    assert!(calls.as_array().unwrap().iter().any(|call| call["name"] == "get_stream"));
     json(&cluster, &["call", "create_stream", "t", "options={\"shard_count\":3}"]);
     assert_eq!(json(&cluster, &["call", "get_stream", "t"])["shard_count"], 3);
     assert_eq!(json(&cluster, &["node", "list"])[0]["state"], "running");
@@ -208,8 +209,8 @@ fn the_retention_of_a_stream_is_changed_and_its_size_is_shown() {
 #[test]
 fn creations_can_be_repeated_and_report_differences() {
     let cluster = Cluster::start(&[("dead", 1)]);
-    let stream = ["stream", "create", "s", "--if-not-exists"];
-    let subscription = ["subscription", "create", "sub", "--if-not-exists", "--stream"];
+    let stream = ["stream", "create", "s"];
+    let subscription = ["subscription", "create", "sub", "--stream"];
     for (command, more, code, says) in [
         (&stream[..], &["--shards", "2", "--retention-bytes", "1MB"][..], 0, ""),
         (&stream, &[], 0, ""),

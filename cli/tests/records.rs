@@ -14,17 +14,18 @@ fn lines_round_trip_in_every_encoding() {
         ("marked", [b"\xef\xbb\xbf", text.as_bytes()].concat()),
         ("little", [vec![0xff, 0xfe], utf16(u16::to_le_bytes)].concat()),
         ("big", [vec![0xfe, 0xff], utf16(u16::to_be_bytes)].concat()),
-        ("unmarked", utf16(u16::to_le_bytes)),
     ] {
         cluster.file(name, bytes);
         assert_eq!(cluster.printed(&["append", "s", name]), "3 records stored\n", "{name}");
     }
+    cluster.file("unmarked", utf16(u16::to_le_bytes));
+    cluster.printed(&["append", "s", "--encoding", "utf-16le", "unmarked"]);
     cluster.file("old", b"Gr\xfcn");
     cluster.printed(&["append", "s", "--encoding", "windows-1252", "old"]);
     assert_eq!(cluster.printed(&["read", "s"]), "Grün\n two \nlast\n".repeat(5) + "Grün\n");
     assert_eq!(cluster.printed(&["tail", "s", "-n", "2"]), "last\nGrün\n");
     // Invalid UTF-8 is stored unchanged.
-    let (code, ..) = cluster.with_input(&["append", "s"], b"a\xff\x00b\n");
+    let (code, ..) = cluster.with_input(&["append", "s", "--encoding", "utf-8"], b"a\xff\x00b\n");
     assert_eq!(code, Some(0));
     let output = cluster.command(&["tail", "s", "-n", "1"]).output().unwrap();
     assert_eq!(output.stdout, b"a\xff\x00b\n");
@@ -42,7 +43,7 @@ fn a_repeated_input_is_stored_once_and_can_be_scheduled() {
     assert_eq!(run("append s a.ndjson --idempotency-key day --lines 2"), "1 record stored\n");
     assert_eq!(run("append s a.ndjson --idempotency-key day"), "2 records stored, 1 duplicate skipped\n");
     assert_eq!(
-        run("append s a.ndjson b.csv --idempotency-key-from id --delay 1h"),
+        run("append s a.ndjson b.csv --typed --idempotency-key-from id --delay 1h"),
         "3 records stored, 2 duplicates skipped\n"
     );
     for (flag, value, input, reason) in [
@@ -305,7 +306,7 @@ fn csv_output_guards_formulas_and_round_trips() {
     let lone = cluster.printed(&["read", "s", "-o", "csv", "--fields", "d,c"]);
     assert!(lone.ends_with("\n\"-\",0\n"), "{lone}");
     cluster.file("out.csv", cluster.printed(&["read", "s", "-o", "csv"]));
-    cluster.printed(&["append", "t", "out.csv"]);
+    cluster.printed_with_hint(&["append", "t", "out.csv"]);
     let text =
         |line: &str| line.replace("-2,", "\"-2\",").replace(":1,", ":\"1\",").replace(":0,", ":\"0\",");
     assert_eq!(cluster.printed(&["read", "t"]), text(&(lines.join("\n") + "\n")));

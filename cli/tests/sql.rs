@@ -80,7 +80,7 @@ fn a_view_prints_its_columns_in_order_and_reports_failed_rows() {
     assert!(stderr.starts_with("hstream: warning: ") && stderr.lines().count() == 1, "{stderr}");
 
     let (_, stdout, stderr) = cluster.run(&["sql", "--json", "-e", select]);
-    assert_eq!(stdout, "{\"SELECTVIEW\":{\"a\":2,\"line\":\"U';\"}}\n");
+    assert_eq!(stdout, "{\"a\":2,\"line\":\"U';\"}\n");
     assert_eq!(serde_json::from_str::<Value>(&stderr).unwrap()["warning"]["rows"], 1);
 
     let views = cluster.printed(&["sql", "-e", "SHOW VIEWS"]);
@@ -190,9 +190,12 @@ fn tables_declarations_and_missing_fields_are_printed() {
 
     assert_eq!(sql("CREATE TABLE lines (line TEXT PRIMARY KEY, cars INT)"), "Table lines created.\n");
     sql("INSERT INTO lines VALUES ('U1', 6), ('U2', 4)");
-    assert_eq!(sql("UPDATE lines SET cars = 8 WHERE line = 'U2'"), "Update stored for 1 key.\n");
-    let (_, stdout, stderr) = cluster.run(&["sql", "-e", "DELETE FROM lines WHERE line = 'U2' AND cars = 0"]);
-    assert!(stdout == "Deletion stored for 1 key.\n" && stderr.contains("WITH (WAIT = TRUE)"), "{stderr}");
+    assert_eq!(sql("UPDATE lines SET cars = 8 WHERE line = 'U2'"), "1 row updated.\n");
+    assert_eq!(sql("DELETE FROM lines WHERE line = 'U2' AND cars = 0"), "0 rows deleted.\n");
+    assert_eq!(
+        sql("DELETE FROM lines WHERE line = 'U2' WITH (WAIT = FALSE)"),
+        "Deletion stored for 1 key.\n"
+    );
     assert_eq!(cells(&sql("DESCRIBE lines"), "line"), ["line", "TEXT", "yes"]);
     assert_eq!(cells(&sql("SHOW TABLES"), "lines")[1], "yes");
     assert!(sql("SHOW CREATE TABLE lines").starts_with("CREATE TABLE lines ("));
@@ -200,15 +203,20 @@ fn tables_declarations_and_missing_fields_are_printed() {
 }
 
 #[test]
-fn flags_make_statements_wait_strict_and_limited() {
+fn changes_return_their_outcome_and_flags_make_statements_strict_and_limited() {
     let cluster = Cluster::start(&[]);
     let script = "CREATE TABLE t (k INT PRIMARY KEY, a INT); INSERT INTO t VALUES (1, 1), (2, 0); \
                   UPDATE t SET a = a - 1 WHERE k IN (1, 2) AND a > 0; DELETE FROM t WHERE k = 2 RETURNING k, a";
     let expected = "Table t created.\n2 rows written.\n1 row updated.\n{\"k\":2,\"a\":0}\n";
-    assert_eq!(cluster.printed(&["sql", "--wait", "-e", script]), expected);
+    assert_eq!(cluster.printed(&["sql", "-e", script]), expected);
+    let streams = "CREATE STREAM s; INSERT INTO s (a) VALUES (0); CREATE STREAM copy AS SELECT a FROM s; \
+                   CREATE VIEW v AS SELECT COUNT(*) AS n FROM s; EXPLAIN SELECT a FROM s; SHOW VIEWS; DROP VIEW v";
+    cluster.printed(&["sql", "--strict", "-e", streams]);
+    assert_eq!(cluster.run(&["sql", "-e", "SELECT 1 / a FROM s"]).0, Some(0));
     for (flag, sql, reason) in [
-        ("--strict", "INSERT INTO t VALUES (1, 1)", "duplicate key"),
-        ("--strict", "SELECT 1 / a FROM t", "division by zero"),
+        ("--keep-going", "INSERT INTO t VALUES (1, 1)", "duplicate key"),
+        ("--keep-going", "SELECT 1 / a FROM t", "division by zero"),
+        ("--strict", "SELECT 1 / a FROM s", "division by zero"),
         ("--timeout=0s", "TRUNCATE t", "timeout"),
     ] {
         let (code, _, stderr) = cluster.run(&["sql", flag, "-e", sql]);

@@ -23,7 +23,7 @@ fn decimal_commas_give_the_same_sum_from_files_and_pipes() {
     let redirected = std::fs::File::open(cluster.dir.path().join("f.csv")).unwrap();
     assert_eq!(parts(cluster.command(&PIPED).stdin(redirected).output().unwrap()), stored);
     assert_eq!(cluster.with_input(&PIPED, AMOUNTS.trim_end().as_bytes()), stored);
-    let utf16: Vec<u8> = AMOUNTS.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let utf16: Vec<u8> = format!("\u{feff}{AMOUNTS}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     assert_eq!(cluster.with_input(&PIPED, &utf16), stored);
     let amounts: Vec<f64> =
         column(&cluster, "amount").iter().map(|amount| amount.as_f64().unwrap()).collect();
@@ -114,17 +114,33 @@ fn lines_that_do_not_fit_the_declaration_are_reported_or_refused() {
     cluster.file("g.csv", "id,quantity\n1,2\n");
     cluster.file("f.jsonl", "{\"id\":1}\n{\"id\":2,\"qty\":2.5}\n");
     for (words, code, stored, says) in [
-        ("parts f.csv", 0, 2, r#"line 2: warning: column qty: "" (STRING) does not fit INTEGER"#),
-        ("parts f.csv --typed", 0, 2, r#"line 2: warning: column size: the text "1.50" becomes 1.5"#),
+        ("parts f.csv", 1, 0, "line 2: not stored: it does not fit the declaration"),
+        (
+            "parts f.csv --on-misfit warn",
+            0,
+            2,
+            r#"line 2: warning: column qty: "" (STRING) does not fit INTEGER"#,
+        ),
+        (
+            "parts f.csv --typed --on-misfit warn",
+            0,
+            2,
+            r#"line 2: warning: column size: the text "1.50" becomes 1.5"#,
+        ),
         ("parts f.csv --convert", 1, 1, "line 3: not stored: it does not fit the declaration: column day"),
         ("parts f.csv --convert --date-format %m/%d/%Y", 1, 1, r#"column "day": --date-format names"#),
         ("parts f.csv --convert --date-format %d.%m.%Y", 0, 2, ""),
         ("parts f.csv --convert --on-misfit warn", 0, 2, "1 record did not fit"),
         ("parts f.csv --on-misfit ignore", 0, 2, ""),
-        ("parts g.csv", 0, 1, r#""quantity" is not a declared column; the input lacks size, qty"#),
+        (
+            "parts g.csv --on-misfit warn",
+            0,
+            1,
+            r#""quantity" is not a declared column; the input lacks size, qty"#,
+        ),
         ("parts g.csv --convert", 1, 0, r#"line 1: "quantity" is not a declared column"#),
-        ("parts f.jsonl --format lines", 0, 2, "line 2: warning: column qty"),
-        ("parts f.jsonl --on-misfit refuse", 1, 1, "--lines 2 appends what is missing"),
+        ("parts f.jsonl --format lines --on-misfit warn", 0, 2, "line 2: warning: column qty"),
+        ("parts f.jsonl", 1, 1, "--lines 2 appends what is missing"),
     ] {
         let words: Vec<_> = ["append"].into_iter().chain(words.split(' ')).collect();
         let (ended, stdout, stderr) = cluster.run(&words);

@@ -18,11 +18,11 @@ async fn main() -> Result<()> {
         return Ok(());
     };
     let number: usize = number.parse().expect("a number");
-    let client = Client::builder().url(url).edition(2028).connect().await?;
+    let client = Client::builder().url(url).connect().await?;
     client.create_stream("idle", StreamOptions::new()).await?;
     done("ready");
 
-    let connect = stream::iter(0..number).map(|_| Client::builder().url(url).edition(2028).connect());
+    let connect = stream::iter(0..number).map(|_| Client::builder().url(url).connect());
     let clients: Vec<Client> = connect.buffer_unordered(AT_ONCE).try_collect().await?;
     done("connection");
 

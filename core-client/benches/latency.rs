@@ -26,7 +26,7 @@ async fn main() -> Result<()> {
     let number = |text: &str| text.parse::<u64>().expect("a number");
     let size = number(size) as usize;
 
-    let client = Client::builder().url(url).edition(2028).connect().await?;
+    let client = Client::builder().url(url).connect().await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     let stream = format!("latency-{now}");
     // Up to three replicas. A single server keeps one.

@@ -37,12 +37,8 @@ async fn main() -> Result<()> {
     let payloads = work::payloads(count, if has_rows { size / 4 * 3 } else { size });
     let (last, others) = payloads.split_last().expect("at least one record");
 
-    let client = Client::builder()
-        .url(format!("hstream://{via}"))
-        .host_mapping(server, via)
-        .edition(2028)
-        .connect()
-        .await?;
+    let client =
+        Client::builder().url(format!("hstream://{via}")).host_mapping(server, via).connect().await?;
     if matches!(step.as_str(), "append" | "append-rows" | "append-all-but-last") {
         client.create_stream(stream, StreamOptions::new().shard_count(shards.unwrap_or(1))).await?;
     }

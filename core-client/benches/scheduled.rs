@@ -91,7 +91,7 @@ async fn main() -> Result<()> {
     let store = store.first().cloned().map_or(Store::Embedded, Store::At);
     let options = ServerOptions { store, port: free_port(), ..ServerOptions::new(folder.path()) };
     let server = ServerProcess::start(&options).expect("a server");
-    let client = Client::builder().url(server.url()).edition(2028).connect().await?;
+    let client = Client::builder().url(server.url()).connect().await?;
     client.create_stream("s", StreamOptions::new().shard_count(1)).await?;
     let subscription = SubscriptionOptions::new().shared(kind != "plain").strict_order(kind == "strict");
     client.create_subscription("s", "s", subscription).await?;
@@ -113,7 +113,7 @@ async fn main() -> Result<()> {
     worker.stop(Duration::from_secs(30)).await?;
     server.kill().expect("a running server");
     let (server, began) = (ServerProcess::start(&options).expect("a server"), Instant::now());
-    let client = Client::builder().url(server.url()).edition(2028).connect().await?;
+    let client = Client::builder().url(server.url()).connect().await?;
     let bench = Bench { producer: client.producer("s").build().await?, ..bench };
     let worker = bench.start_worker(&client).await?;
     bench.measure("after a crash", 1, AT_ONCE).await?;

@@ -19,14 +19,13 @@ async fn main() -> Result<()> {
     };
     let [keys, clients, seconds] =
         [keys, clients, seconds].map(|text| text.parse::<u64>().expect("a number"));
-    let connected =
-        try_join_all((0..clients).map(|_| Client::builder().url(url).edition(2028).connect())).await?;
+    let connected = try_join_all((0..clients).map(|_| Client::builder().url(url).connect())).await?;
     let end = Instant::now() + Duration::from_secs(seconds);
     let runs = connected.iter().zip(0..).map(async |(client, number): (_, u64)| {
         let mut calls = 0;
         while Instant::now() < end {
             let key = (calls * clients + number) * STRIDE % keys;
-            client.execute_query_with(sql, &Parameters::positional([key.cast_signed()])).await?;
+            client.execute(sql, &Parameters::positional([key.cast_signed()])).await?;
             calls += 1;
         }
         Result::<u64>::Ok(calls)

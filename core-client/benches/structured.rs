@@ -69,7 +69,7 @@ async fn main() -> Result<()> {
         return Ok(());
     };
     let orders: Vec<Order> = (0..count.parse().expect("a number")).map(order).collect();
-    let client = Client::builder().url(url).edition(2028).connect().await?;
+    let client = Client::builder().url(url).connect().await?;
     let mut figures = Vec::new();
     for (prefix, format) in FORMATS {
         measure(&client, format, &orders[..orders.len() / 10]).await?;

@@ -39,7 +39,7 @@ async fn main() -> Result<()> {
     };
     jobs::exit_on_panic();
     let count: usize = count.parse().expect("a number");
-    let client = Client::builder().url(url).edition(2028).connect().await?;
+    let client = Client::builder().url(url).connect().await?;
     match step.as_str() {
         "append-bulk" => append_bulk(&client, stream, count).await?,
         "append-singly" => append_singly(&client, stream, count).await?,
@@ -96,8 +96,7 @@ async fn consume(admin: &Client, url: &str, stream: &str, count: usize, workload
     };
     let subscription = format!("rust-{}", std::process::id());
     admin.create_subscription(&subscription, stream, options).await?;
-    let clients =
-        try_join_all((0..workers).map(|_| Client::builder().url(url).edition(2028).connect())).await?;
+    let clients = try_join_all((0..workers).map(|_| Client::builder().url(url).connect())).await?;
     let jobs = Arc::new(Jobs::new(count, is_strict));
 
     let clock = Clock::start();

@@ -36,7 +36,7 @@ async fn main() -> Result<()> {
     let keyed = if std::env::args().any(|arg| arg == "--idempotency-keys") { count } else { 0 };
     let idempotency_keys: Vec<String> = (0..keyed).map(|number| format!("{number:036}")).collect();
 
-    let client = Client::builder().url(url).edition(2028).connect().await?;
+    let client = Client::builder().url(url).connect().await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos();
     let stream = format!("yardstick-{now}");
     // Up to three replicas. A single server keeps one.

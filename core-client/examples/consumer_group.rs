@@ -7,7 +7,7 @@
 
 use hstreamdb::{
     Client, DeleteStreamOptions, DeleteSubscriptionOptions, HandlerResult, Record, Result, RunOptions,
-    StartFrom, StreamOptions, SubscriptionOptions,
+    StreamOptions, SubscriptionOptions,
 };
 use std::{
     collections::{BTreeMap, HashSet},
@@ -33,7 +33,7 @@ pub async fn run(url: &str) -> Result<()> {
     client.delete_subscription_with(subscription, in_any_case).await?;
     client.delete_stream(stream, DeleteStreamOptions::new().force(true).ignore_missing(true)).await?;
     client.create_stream(stream, StreamOptions::new().shard_count(8)).await?;
-    let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout(Duration::from_secs(60));
+    let options = SubscriptionOptions::new().ack_timeout(Duration::from_secs(60));
     client.create_subscription(subscription, stream, options).await?;
 
     // In production, each worker is a separate process.

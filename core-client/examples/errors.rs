@@ -28,7 +28,8 @@ pub async fn run(url: &str) -> Result<()> {
         Ok(_) => unreachable!("it was deleted"),
     }
     client.create_stream(stream, StreamOptions::new()).await?;
-    explain(&client.create_stream(stream, StreamOptions::new()).await.expect_err("it exists"));
+    let only_new = StreamOptions::new().if_not_exists(false);
+    explain(&client.create_stream(stream, only_new).await.expect_err("it exists"));
 
     // The client rejects an oversized record without sending it.
     let producer = client.producer(stream).await?;

@@ -11,7 +11,7 @@ async fn main() -> Result<()> {
 }
 
 pub async fn run(url: &str) -> Result<()> {
-    let client = Client::builder().url(url).edition(2028).await?;
+    let client = Client::connect(url).await?;
     client.create_stream("orders", StreamOptions::new()).await?;
     client.create_subscription("billing", "orders", SubscriptionOptions::new()).await?;
 

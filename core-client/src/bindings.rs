@@ -3,11 +3,9 @@
 //! It has the tables of calls and options, an owned runtime, zero-copy record access and cancel-safe batch delivery.
 
 #[doc(hidden)]
-pub use crate::deprecated::*;
-#[doc(hidden)]
 pub use crate::producer::{Withdrawer, weak::WeakProducer};
 #[doc(hidden)]
-pub use crate::push_query::{Executed, StatementOptions, UnreadError};
+pub use crate::push_query::{Executed, UnreadError};
 #[doc(hidden)]
 pub use crate::{admin::due_times::DueTimes, record::split_label};
 pub use crate::{
@@ -30,8 +28,6 @@ pub use crate::{
     spelling::{Spelling, spell_options},
     value::{FieldSpec, Shape, StructSpec, Value},
 };
-#[doc(hidden)]
-pub use hstreamdb_proto::edition;
 pub use hstreamdb_proto::label::{self, chrono, plain_row};
 pub use hstreamdb_proto::parse::number::key as number_key;
 
@@ -104,22 +100,18 @@ pub fn client_of(builder: &ReaderBuilder) -> Client {
     builder.client.clone()
 }
 
-/// Internal. Returns the client's option `native`, as it was given or as the edition sets it.
-#[doc(hidden)]
-pub fn is_native(client: &Client) -> bool {
-    client.cluster.settings().native
+/// Names the binding's language in the user agent, `hstreamdb-<language>/<version>`.
+pub fn with_language(mut builder: ClientBuilder, language: &'static str) -> ClientBuilder {
+    builder.settings.language = language;
+    builder
 }
 
-/// Internal. Whether changes of tables wait for their outcome by default.
-#[doc(hidden)]
-pub fn waits_for_outcomes(client: &Client) -> bool {
-    client.cluster.settings().waits_for_outcomes()
-}
-
-/// Internal. Like [`is_native`], for `reconnect_after_fork`. Neither takes a lock, so a forked child may call them.
-#[doc(hidden)]
-pub fn reconnects_after_fork(client: &Client) -> bool {
-    client.cluster.settings().reconnect_after_fork
+/// Returns a client for the calls of an upstream API. It shares all connections and producers with `client`.
+///
+/// While no server is available, its first append to a stream and its opening of a producer or a reader fail after
+/// `retry_max_attempts`, as upstream programs expect. An open producer keeps its own retries.
+pub fn upstream_client(client: &Client) -> Client {
+    client.failing_fast()
 }
 
 /// Internal. Creates a client on `runtime` without waiting, as with `lazy_connect`. It shares only the application's

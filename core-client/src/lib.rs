@@ -20,7 +20,7 @@
 // | `typed` | Codecs, and the typed producer and consumer. |
 // | `calls` | The table of calls. |
 // | `testing`, `compat`, `awaited` | The test server, the upstream API, and builders that can be awaited. |
-// | `deprecated`, `bindings`, `query` | Re-exports, and the functions that only bindings need. |
+// | `bindings`, `query` | Re-exports, and the functions that only bindings need. |
 
 pub mod admin;
 #[cfg(test)]
@@ -34,7 +34,6 @@ mod cluster;
 pub mod compat;
 mod consumer;
 mod declared;
-mod deprecated;
 mod error;
 mod field_path;
 mod lock;
@@ -58,7 +57,10 @@ mod typed;
 mod value;
 mod warning;
 
-pub use admin::{QueueOptions, Row, StartFrom, StreamOptions, SubscriptionOptions};
+pub use admin::{
+    DeleteStreamOptions, DeleteSubscriptionOptions, QueueOptions, Row, StartFrom, StreamOptions,
+    SubscriptionOptions,
+};
 pub use bytes::Bytes;
 pub use client::{Client, ClientBuilder};
 pub use cluster::{AuthToken, ClientEvent, Events, Node, NodeAddress, NodeState};
@@ -84,6 +86,7 @@ pub use reader::{
 };
 pub use record::{
     Appended, HRecord, Offset, PayloadKind, ReceivedBatch, ReceivedRecord, Record, RecordBatch, RecordId,
+    RecordView,
 };
 pub use routing::ShardMap;
 pub use typed::{
@@ -101,35 +104,6 @@ pub mod query {
     };
     pub use hstreamdb_proto::label::{Interval, SqlValue, TypedRow};
 }
-
-/// Former paths of the items in [`admin`].
-#[doc(hidden)]
-pub use admin::{
-    AdminAnswer, AlterStreamOptions, AlterSubscriptionOptions, BlockingRecord, ClusterDescription,
-    ClusterRates, ClusterStats, Column, ConnectorHealth, ConnectorInfo, ConnectorKind, ConnectorRetry,
-    ConnectorState, ConnectorTest, ConsumerInfo, DeleteStreamOptions, DeleteSubscriptionOptions, Finding,
-    HoldNotice, NodeFailure, NodeStats, ParsedSql, ProducerName, QueryInfo, QueryKind, QueueInfo, ReaderLoss,
-    ResourceKind, RetentionReport, Schema, SeekOptions, ShardInfo, ShardLag, SourceColumn, SourceStream,
-    Stat, StatRefusal, StatSubject, StatUnit, StatValues, StorageOwner, StoragePart, StorageUsage,
-    StreamHolder, StreamInfo, StreamRate, StreamReplicas, StreamRetention, StreamStorage,
-    SubscriptionDetails, SubscriptionInfo, SubscriptionLag, SubscriptionPolicy, SubscriptionSettings,
-    SubscriptionStatus, TableHealth, TaskState, TrimOptions, ViewInfo,
-};
-
-/// Former paths of the items in [`query`].
-#[doc(hidden)]
-pub use query::{QueryWarning, ScanProgress};
-
-/// Former paths of the items in [`bindings`].
-#[doc(hidden)]
-pub use bindings::{
-    AppendOptions, ArgumentKind, ArgumentSpec, BatchContent, CallGroup, CallSpec, CancelToken, ConsumerSink,
-    FieldSpec, LogLevel, LogLine, LogQueue, OptionKind, OptionScope, OptionSpec, RecordView, Runtime,
-    RuntimeOptions, Shape, StructSpec, Value, call_table, option_table, plain_row,
-};
-
-#[doc(hidden)]
-pub use deprecated::*;
 
 /// Version of this crate, as it appears in the user agent.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -67,7 +67,6 @@ impl Parameters {
         if times.is_empty() {
             return self;
         }
-        // Servers before 0.7 take this entry for an unused parameter, and find `$1` under the name "1".
         values.insert("@wall_clock".to_owned(), Json::Object(times));
         Parameters::of(Json::Object(values).to_string())
     }
@@ -99,7 +98,7 @@ impl Parameters {
             return Ok(());
         }
         Err(Error::new(ErrorKind::Unimplemented, "query")
-            .with_message("this server cannot bind parameters; upgrade all nodes of the cluster"))
+            .with_message("this server cannot bind parameters; write the values into the statement"))
     }
 }
 

@@ -94,19 +94,11 @@ pub(crate) struct Operation {
     pub min_timeout: Duration,
     /// Whether the statement timeout applies.
     pub grows_with_data: bool,
-    /// Whether only a node that applies the client's edition may get the call.
-    pub needs_edition: bool,
 }
 
 impl Operation {
     pub(crate) const fn read(name: &'static str) -> Self {
-        Operation {
-            name,
-            effect: Effect::Read,
-            min_timeout: Duration::ZERO,
-            grows_with_data: false,
-            needs_edition: false,
-        }
+        Operation { name, effect: Effect::Read, min_timeout: Duration::ZERO, grows_with_data: false }
     }
 
     /// A SQL statement without side effects. A server waits up to 20 s for a view to fail over and catch up.

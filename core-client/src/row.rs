@@ -6,10 +6,10 @@ use serde_json::{Map, Number, Value as Json};
 /// A row of a query result, or an offset of a connector: a JSON object with its fields in alphabetical order.
 ///
 /// The rows of [`Client::query`](crate::Client::query) are plain JSON. In those of other calls, SQL numbers, times and
-/// bytes have type labels. [`plain_row`](crate::plain_row) removes them.
+/// bytes have type labels. [`plain_row`](crate::bindings::plain_row) removes them.
 ///
 /// ```
-/// use hstreamdb::{Row, plain_row};
+/// use hstreamdb::{Row, bindings::plain_row};
 /// let row: Row = serde_json::from_str(r#"{"n":{"$numberLong":"22"},"city":"Ulm"}"#)?;
 /// assert_eq!(serde_json::to_string(&plain_row(row))?, r#"{"city":"Ulm","n":22}"#);
 /// # Ok::<(), serde_json::Error>(())

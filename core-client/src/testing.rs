@@ -3,7 +3,7 @@
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
 //! let server = hstreamdb::testing::Server::start().await?;
-//! let client = server.client().edition(2028).await?;
+//! let client = server.client().await?;
 //! client.create_stream("orders", Default::default()).await?;
 //! # Ok(())
 //! # }

@@ -6,7 +6,7 @@ use hstream_server::{
     node::{Node, NodeConfig},
     tls::TlsFiles,
 };
-use hstream_testkit::{Fault, HANG_TIMEOUT, RpcProxy, eventually};
+use hstream_testkit::{Fault, HANG_TIMEOUT, RpcProxy, eventually, simulated_test};
 use hstreamdb::ErrorKind;
 use hstreamdb::compat::{
     ChannelProviderSettings, Client, CompressionType, ListValue, Payload, Record, SpecialOffset, Stream,
@@ -351,6 +351,46 @@ async fn a_client_with_other_options_has_the_published_methods_too() {
     let node = TestNode::start().await;
     let client = Client::from(node.client().await);
     assert_eq!(soon(client.echo("e")).await.unwrap(), "e");
+}
+
+#[simulated_test]
+async fn creating_what_exists_fails_also_over_a_shared_client() {
+    let node = TestNode::start().await;
+    let client = Client::from(node.client().await);
+    let late = || Subscription { offset: SpecialOffset::Latest, ..subscription("sub", "s") };
+    assert_eq!(client.create_stream(stream("s", 1)).await.unwrap().backlog_duration, 1800);
+    assert_eq!(client.create_subscription(late()).await.unwrap().offset, SpecialOffset::Latest);
+    assert_eq!(client.create_stream(stream("s", 1)).await.unwrap_err().kind(), ErrorKind::AlreadyExists);
+    assert_eq!(client.create_subscription(late()).await.unwrap_err().kind(), ErrorKind::AlreadyExists);
+    client.inner().create_stream("s", Default::default()).await.unwrap();
+}
+
+#[simulated_test]
+async fn opening_fails_promptly_without_a_server_and_an_open_producer_outlasts_it() {
+    let mut node = TestNode::start().await;
+    let shard = node.stream("s", 1).await[0];
+    let client = Client::from(node.client().await);
+    let settings = ChannelProviderSettings::default;
+    let new_producer = || {
+        client.new_producer("s".into(), CompressionType::None, None, FlushSettings::sync(), settings(), None)
+    };
+    let (appender, _producer) = new_producer().await.unwrap();
+    node.stop().await;
+    let started = tokio::time::Instant::now();
+    assert_eq!(new_producer().await.unwrap_err().kind(), ErrorKind::Unavailable);
+    let offset = StreamShardOffset::Special(SpecialOffset::Earliest);
+    let reader = client.create_shard_reader("r".into(), "s".into(), shard, offset, 0, settings()).await;
+    assert_eq!(reader.unwrap_err().kind(), ErrorKind::Unavailable);
+    assert!(started.elapsed() < Duration::from_secs(3), "{:?}", started.elapsed());
+
+    let stored = appender.append(raw("k", "kept")).await.unwrap();
+    let restart = async {
+        tokio::time::sleep(Duration::from_secs(20)).await;
+        node.start_again().await;
+    };
+    let (stored, opened, ()) = tokio::join!(stored, client.inner().producer("s").build(), restart);
+    stored.unwrap().unwrap();
+    opened.unwrap();
 }
 
 #[tokio::test]

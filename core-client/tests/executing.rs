@@ -4,7 +4,7 @@ use crate::logs::Written;
 use crate::node_under_test::{TestNode, soon};
 use futures::{FutureExt as _, StreamExt, TryStreamExt as _};
 use hstream_testkit::simulated_test;
-use hstreamdb::{ErrorKind, Offset, Parameters, Rows, StartFrom, SubscriptionOptions, bindings::UnreadError};
+use hstreamdb::{ErrorKind, Offset, Parameters, Rows, bindings::UnreadError};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -63,8 +63,7 @@ async fn rows_are_a_stream_and_silent_mistakes_are_logged() {
     let result = client.execute(sql, ()).await.unwrap();
     let warning = result.warnings().remove(0).message;
     assert!(result.all().await.unwrap().is_empty());
-    assert_eq!(client.execute_query(sql).await.unwrap()[0]["warning"], warning);
-    assert_eq!(logged(&warning), 2);
+    assert_eq!(logged(&warning), 1);
 
     let error = client.query("DROP STREAM s").await.unwrap_err();
     drop(UnreadError::new(UnreadError::new(error).read()));
@@ -78,18 +77,9 @@ async fn an_unintended_start_position_is_logged() {
     let shard = node.stream("s", 1).await[0];
     node.append_batches("s", shard, 1, 3).await;
     let client = node.client().await;
-    let options = || SubscriptionOptions::new().if_not_exists(true);
-    for (id, options) in
-        [("given", options().offset(StartFrom::Latest)), ("late", options()), ("late", options())]
-    {
-        client.create_subscription(id, "s", options).await.unwrap();
-    }
     client.stream_reader("s").from(Offset::Timestamp(-2)).await.unwrap();
     let lines = written.lines();
-    assert!(
-        lines.len() == 2 && lines[0].contains("\"late\" skips") && lines[1].contains("1970"),
-        "{lines:?}"
-    );
+    assert!(lines.len() == 1 && lines[0].contains("1970"), "{lines:?}");
 }
 
 #[simulated_test]

@@ -1,11 +1,9 @@
 //! Tests of the per-call time limits that bindings set. A timeout error names the resource and the cause.
 
-#![allow(deprecated, reason = "programs use the earlier ways to append")]
-
 use crate::node_under_test::{TestNode, soon};
 use hstreamdb::{
     Client, Error, ErrorKind, Record, Result, StartFrom, StreamOptions, SubscriptionOptions,
-    bindings::{AppendOptions, CancelSafe, CancelToken, Runtime, RuntimeOptions},
+    bindings::{CancelSafe, CancelToken, Runtime, RuntimeOptions},
 };
 use std::time::Duration;
 use tokio::sync::oneshot;
@@ -57,7 +55,7 @@ async fn a_call_that_runs_out_of_time_names_its_subject_and_the_reason() {
         let client = client.clone();
         let append = async move {
             let batch = [Record::raw("x")].iter().collect();
-            client.append_batch_with(stream, batch, AppendOptions::new()).await?.into_result()
+            client.append_batch(stream, batch).await?.into_result()
         };
         let error = failure(&runtime, append).await;
         check(&error, stream);

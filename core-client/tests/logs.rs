@@ -2,9 +2,7 @@
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::{eventually, simulated_test};
-use hstreamdb::{
-    ConsumerState, FailureAction, OrderBy, ReceivedBatch, RunOptions, StartFrom, SubscriptionOptions,
-};
+use hstreamdb::{ConsumerState, FailureAction, OrderBy, ReceivedBatch, RunOptions, SubscriptionOptions};
 use hstreamdb_proto::api;
 use std::{
     io::{self, Write},
@@ -92,23 +90,28 @@ async fn options_that_do_not_suit_the_subscription_are_warned_of_once() {
     node.wire.append(request).await.unwrap();
     node.append_batches("s", shard_id, 10, 1).await;
 
-    let plain = || SubscriptionOptions::new().offset(StartFrom::Earliest);
-    let skip = || RunOptions::new().on_error(FailureAction::Skip).report_failures(|_, _| ());
+    let plain = SubscriptionOptions::new;
+    let by_default = || RunOptions::new().report_failures(|_, _| ());
+    let skip = || by_default().on_error(FailureAction::Skip).on_unreadable(FailureAction::Acknowledge);
     let nack = || skip().on_error(FailureAction::Nack(None));
     let cases = [
         (plain(), nack(), Some("set backoff_base_ms")),
         (plain().set("backoff_base_ms", 100).unwrap(), nack(), None),
         (plain(), skip().concurrency(4), Some("handlers are idle")),
         (plain(), skip().concurrency(4).order_by(OrderBy::Shard), None),
-        (plain().dead_letter("dead", 5), skip(), Some("on_unreadable is not set")),
-        (plain().dead_letter("dead", 5), skip().on_unreadable(FailureAction::Acknowledge), None),
+        (
+            plain().dead_letter("dead", 5),
+            by_default().on_error(FailureAction::Skip),
+            Some("set on_unreadable"),
+        ),
+        (plain().dead_letter("dead", 5), skip(), None),
         (plain().strict_order(true), skip().batch_max_wait(SECOND), Some("one record per key")),
         (plain(), skip().batch_max_wait(SECOND), None),
     ];
     for (number, (subscription, options, warning)) in cases.into_iter().enumerate() {
         let ((written, _listening), id) = (Written::capture(), format!("sub{number}"));
         client.create_subscription(&id, "s", subscription).await.unwrap();
-        let consumer = client.consumer(&id).start().await.unwrap();
+        let consumer = client.consumer(&id).nack_backoff(Duration::ZERO).start().await.unwrap();
         let run = consumer.run_with(options, async |batch: ReceivedBatch, _| {
             batch.decoded().map_err(|_| "undecodable")?;
             tokio::time::sleep(SECOND).await;

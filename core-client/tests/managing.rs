@@ -37,7 +37,7 @@ async fn a_stream_lives_from_create_to_delete() {
     assert_eq!(client.list_streams_with_prefix("x").await.unwrap().len(), 0);
     assert!(client.stream_exists("orders").await.unwrap());
 
-    let error = client.create_stream("orders", StreamOptions::new()).await.unwrap_err();
+    let error = client.create_stream("orders", StreamOptions::new().if_not_exists(false)).await.unwrap_err();
     assert_eq!((error.kind(), error.code(), error.status()), (ErrorKind::AlreadyExists, Some(201), Some(6)));
     assert_eq!(error.node(), Some(node.address().to_string().as_str()));
     assert!(!error.is_retryable() && !error.may_have_been_applied());
@@ -154,7 +154,7 @@ async fn a_redelivery_policy_is_refused_where_the_server_would_ignore_it() {
     let client = connect_to(&proxy.url()).await.unwrap();
     for options in [
         SubscriptionOptions::new().dead_letter("dead", 3),
-        SubscriptionOptions::new().dead_letter("dead", 3).if_not_exists(true),
+        SubscriptionOptions::new().dead_letter("dead", 3).if_not_exists(false),
         SubscriptionOptions::new().redeliver_on_disconnect(true),
     ] {
         let error = soon(client.create_subscription("sub", "s", options)).await.unwrap_err();
@@ -184,28 +184,15 @@ async fn the_cluster_describes_itself_and_answers() {
 #[simulated_test]
 async fn size_limit_at_creation_is_set_or_refused_by_a_server_without_the_call() {
     let node = TestNode::start().await;
-    let proxy = RpcProxy::start_broken(node.address().port(), Fault::None).await.unwrap();
-    let client = connect_to(&proxy.url()).await.unwrap();
+    let client = node.client().await;
     let limited = StreamOptions::new().retention_bytes(5000);
-    proxy.answer("CreateLimitedStream", tonic::Code::Unimplemented as i32, "");
     client.create_stream("s", limited).await.unwrap();
     assert_eq!(client.stream_storage("s").await.unwrap().retention_bytes, 5000);
     // An existing stream keeps its limit.
-    client.create_stream("s", limited.retention_bytes(1).if_not_exists(true)).await.unwrap();
+    client.create_stream("s", limited.retention_bytes(1)).await.unwrap();
     assert_eq!(client.stream_storage("s").await.unwrap().retention_bytes, 5000);
 
-    proxy.set(Fault::LoseCreationReplies(1));
-    client.create_stream("lost", limited.if_not_exists(true)).await.unwrap();
-    assert_eq!(client.stream_storage("lost").await.unwrap().retention_bytes, 5000);
-    proxy.set(Fault::LoseCreationReplies(u32::MAX));
-    let unknown = client.create_stream("unknown", limited.if_not_exists(true)).await.unwrap_err();
-    assert!(
-        unknown.kind() == ErrorKind::OutcomeUnknown && unknown.message().contains("no size limit"),
-        "{unknown}"
-    );
-
     let upstream = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
-    upstream.answer("SendAdminCommand", tonic::Code::Unimplemented as i32, "");
     let client = connect_to(&upstream.url()).await.unwrap();
     let refused = client.create_stream("other", limited).await.unwrap_err();
     assert!(
@@ -214,11 +201,8 @@ async fn size_limit_at_creation_is_set_or_refused_by_a_server_without_the_call()
     );
     assert!(!client.stream_exists("other").await.unwrap());
     for _ in 0..2 {
-        client.create_stream("other", StreamOptions::new().if_not_exists(true)).await.unwrap();
-        client
-            .create_subscription("sub", "other", SubscriptionOptions::new().if_not_exists(true))
-            .await
-            .unwrap();
+        client.create_stream("other", StreamOptions::new()).await.unwrap();
+        client.create_subscription("sub", "other", SubscriptionOptions::new()).await.unwrap();
     }
 }
 
@@ -226,11 +210,11 @@ async fn size_limit_at_creation_is_set_or_refused_by_a_server_without_the_call()
 async fn subscription_of_a_deleted_stream_does_not_pass_for_one_of_its_successor() {
     let mut node = TestNode::start().await;
     let (shard, client) = (node.stream("s", 1).await[0], node.client().await);
-    let options = SubscriptionOptions::new().if_not_exists(true);
+    let options = SubscriptionOptions::new();
     client.create_subscription("sub", "s", options.clone()).await.unwrap();
     node.append_batches("s", shard, 1, 1).await;
     client.delete_stream("s", DeleteStreamOptions::new().force(true)).await.unwrap();
-    client.create_stream("s", StreamOptions::new().if_not_exists(true)).await.unwrap();
+    client.create_stream("s", StreamOptions::new()).await.unwrap();
     let refused = client.create_subscription("sub", "s", options).await.unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::FailedPrecondition, "{refused}");
 }
@@ -270,7 +254,7 @@ async fn idempotent_creation_with_a_policy_outlasts_the_failure_of_its_node() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    let options = SubscriptionOptions::new().redeliver_on_disconnect(true).if_not_exists(true);
+    let options = SubscriptionOptions::new().redeliver_on_disconnect(true);
     let (created, ()) =
         soon(async { tokio::join!(client.create_subscription("sub", "s", options), fail) }).await;
     assert_eq!(created.unwrap().id, "sub");

@@ -167,19 +167,6 @@ async fn forwarded_records_keep_their_context_and_a_batch_handler_links_to_each(
 }
 
 #[tokio::test]
-async fn a_span_can_be_named_after_the_subscription() {
-    let (mut node, client) = traced("named").await;
-    node.subscription("naming", "named").await;
-    client.append("named", Record::raw("a")).await.unwrap();
-    let consumer = client.consumer("naming").subscription_span_names(true).start().await.unwrap();
-    let spans = tokio::select! {
-        ended = consumer.run(|_, _| async { Ok::<_, Error>(()) }) => panic!("{ended:?}"),
-        spans = wait_for("process naming", 1) => spans,
-    };
-    assert_eq!(attributes(&spans[0])["messaging.destination.name"], "named");
-}
-
-#[tokio::test]
 async fn each_failed_handler_call_has_a_span_with_its_error() {
     let (_node, client) = traced("failing").await;
     for payload in ["not JSON", "{}"] {

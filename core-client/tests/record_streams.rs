@@ -5,7 +5,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::{
     Bytes, Client, Consumer, ConsumerStream, DeleteSubscriptionOptions, Delivery, ErrorKind, HandlerResult,
-    Offset, Record, SeekOptions, Serde, StartFrom, SubscriptionOptions,
+    Offset, Record, Serde, StartFrom, SubscriptionOptions, admin::SeekOptions,
 };
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, SystemTime};

@@ -152,7 +152,7 @@ async fn sql_computes_with_typed_values_and_its_results_decode() {
     let (mut node, client, producer) = shop().await;
     let copy = "CREATE STREAM doubled AS SELECT id, serial + 1 AS serial, price * 2 AS price, weight, \
                 placed_at + INTERVAL 1 SECOND AS placed_at FROM orders;";
-    client.execute_query(copy).await.unwrap();
+    client.execute(copy, ()).await.unwrap();
     producer
         .append_many([1, 2, 3].map(|number| ("", order(number))))
         .await

@@ -1,4 +1,4 @@
-"""Checks that the written reference describes only the present release with its edition."""
+"""Checks that the written reference describes only the present release."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ from typing import Iterator, Mapping
 
 #: Code, and links with their text.
 _EXEMPT = re.compile(r"^ *```.*?^ *```|\[[^\[\]]*\]\([^)\s]*\)|`[^`\n]*`", re.DOTALL | re.MULTILINE)
-_WITHOUT_EDITION = r"\b[Ww]ithout\s+(?:the|an)\s+edition\b"
 #: After a number, these show that it is an amount.
 _UNIT = r"\s(?:m?s|seconds|%|[KMGT]i?B|times)(?!\w)"
 
@@ -21,6 +20,6 @@ def faults(files: Mapping[str, str]) -> Iterator[str]:
         if not name.startswith("docs/reference/") or name in generated:
             continue
         prose = _EXEMPT.sub(lambda exempt: "#" + "\n" * exempt[0].count("\n"), text)
-        for found in re.finditer(f"{release}|{_WITHOUT_EDITION}", prose):
+        for found in re.finditer(release, prose):
             line = prose.count("\n", 0, found.start()) + 1
             yield f'{name}:{line}: move the remark with "{found[0]}" to docs/compatibility, and link to it'

@@ -115,12 +115,12 @@ class Present(unittest.TestCase):
         }
         return [int(message.split(":")[1]) for message in present.faults({**files, name: text})]
 
-    def test_releases_and_behaviour_without_the_edition_fail(self) -> None:
-        text = "```\n```\nSince 1.0.\nIn 0.6.0, too.\nWithout an\nedition, or without the edition"
-        self.assertEqual(self.lines(text), [3, 4, 5, 6])
+    def test_releases_fail(self) -> None:
+        text = "```\n```\nSince 1.0.\nIn 0.6.0, too."
+        self.assertEqual(self.lines(text), [3, 4])
 
     def test_links_code_and_amounts_pass(self) -> None:
-        for text in ("[In 1.0, without the edition](1.0.md)", "`1.0`", "```sql\nSELECT 1.0\n```", "0.6 s, 11.0, 1.05"):
+        for text in ("[In 1.0](1.0.md)", "`1.0`", "```sql\nSELECT 1.0\n```", "0.6 s, 11.0, 1.05"):
             self.assertEqual(self.lines(text), [], text)
 
     def test_generated_pages_and_other_folders_pass(self) -> None:

@@ -135,12 +135,15 @@ def import_copy() -> types.ModuleType:
 def arrange(package: typing.Any) -> None:
     """Puts the main classes first, and leaves errors and results to the pages of their modules."""
     elsewhere = [*package.errors.__all__, *package.reports.__all__, *package.resources.__all__, "__version__"]
-    others = [name for name in package.__all__ if name not in FIRST + elsewhere]
-    # The upstream API is listed first in the package, and belongs last here.
-    new = others.index("Codec")
-    package.__all__ = FIRST + others[new:] + others[:new] + SUBMODULES
+    upstream = package._upstream.__all__
+    others = [name for name in package.__all__ if name not in FIRST + elsewhere + upstream]
+    package.__all__ = FIRST + others + upstream + SUBMODULES
+    # pdoc lists only the names in a module's dictionary.
+    vars(package).update({name: getattr(package, name) for name in upstream})
     for name in SUBMODULES:
         importlib.import_module(f"hstreamdb.{name}")
+    # It is accepted, but has no effect.
+    del package._options.ClientOptions.__annotations__["edition"]
     package.sync.__all__.sort(key=lambda name: [*FIRST, name.replace("Sync", "")].index(name.replace("Sync", "")))
 
     # pdoc omits the members of a private base class.

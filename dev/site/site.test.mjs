@@ -20,32 +20,20 @@ const PHONE = { viewport: { width: 390, height: 844 } }
 const CALLS = {
   'python/hstreamdb.html': [
     ...['connect', 'Client.create_stream', 'Producer.append', 'Producer.append_many', 'Consumer.run_records'],
-    ...['Client.stream_reader', 'Client.select', 'Client.query', 'Client.execute_query'],
+    ...['Client.stream_reader', 'Client.select', 'Client.query', 'Client.execute'],
   ],
   'python/hstreamdb/reports.html': ['CloseReport.failed'],
   'python/hstreamdb/sync.html': [
     ...['connect', 'SyncProducer.append', 'SyncProducer.append_many', 'SyncConsumer.run_records'],
-    ...['SyncClient.stream_reader', 'SyncClient.select', 'SyncClient.query', 'SyncClient.execute_query'],
+    ...['SyncClient.stream_reader', 'SyncClient.select', 'SyncClient.query', 'SyncClient.execute'],
   ],
   'node/classes/hstreamdb.Producer.html': ['append', 'appendmany'],
   'node/classes/hstreamdb.Consumer.html': ['runrecords'],
-  'node/classes/hstreamdb.HStreamClient.html': ['streamreader', 'select', 'query', 'executequery'],
+  'node/classes/hstreamdb.HStreamClient.html': ['streamreader', 'select', 'query', 'execute'],
   'rust/hstreamdb/struct.Producer.html': ['method.append', 'method.append_many'],
   'rust/hstreamdb/struct.Consumer.html': ['method.run_records'],
-  'rust/hstreamdb/struct.Client.html': [
-    'method.stream_reader',
-    'method.select',
-    'method.query',
-    'method.execute_query',
-  ],
-  'erlang/hstreamdb.html': [
-    'append-3',
-    'append_many-2',
-    'stream_reader-3',
-    'select_all-3',
-    'query-3',
-    'execute_query-2',
-  ],
+  'rust/hstreamdb/struct.Client.html': ['method.stream_reader', 'method.select', 'method.query', 'method.execute'],
+  'erlang/hstreamdb.html': ['append-3', 'append_many-2', 'stream_reader-3', 'query-3', 'execute-2'],
   'erlang/hstreamdb_consumer.html': ['start_link-1'],
 }
 

@@ -10,7 +10,7 @@
 -define(LAST_ORDER, 5).
 
 main([]) ->
-    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{edition => 2028}),
+    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570")),
     %% A subscription remembers its acknowledgements. Recreate it so that every run starts at the first order.
     case hstreamdb:subscription_exists(Client, ?SUBSCRIPTION) of
         {ok, true} -> ok = hstreamdb:delete_subscription(Client, ?SUBSCRIPTION, #{force => true});

@@ -10,7 +10,7 @@
 
 main([]) ->
     %% With tracing, each invoice continues the trace of its order.
-    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{edition => 2028, tracing => true}),
+    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{tracing => true}),
     %% The queue retries a failed order. An invalid one becomes a dead letter at once.
     {ok, _} = hstreamdb:create_queue(Client, "shop_orders"),
     ok = hstreamdb:create_stream(Client, "shop_invoices"),

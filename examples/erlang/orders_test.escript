@@ -9,7 +9,7 @@
 main([]) ->
     {ok, Server} = hstreamdb_testing:start(),
     Url = hstreamdb_testing:url(Server),
-    {ok, Client} = hstreamdb:connect(Url, #{edition => 2028}),
+    {ok, Client} = hstreamdb:connect(Url),
     {ok, _} = hstreamdb:create_queue(Client, "shop_orders"),
     ok = hstreamdb:create_stream(Client, "shop_invoices"),
     Id = <<"67e55044-10b1-426f-9247-bb680e5fe0c8">>,

@@ -11,7 +11,7 @@
 ]).
 
 main([]) ->
-    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{edition => 2028}),
+    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570")),
     ok = hstreamdb:create_stream(Client, ?STREAM),
 
     {ok, Producer} = hstreamdb:producer(Client, ?STREAM),

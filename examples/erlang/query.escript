@@ -7,7 +7,7 @@
 -define(LARGE, "SELECT item, quantity FROM example_orders WHERE quantity > $1 EMIT CHANGES LIMIT 3 WITH (START = EARLIEST)").
 
 main([]) ->
-    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{edition => 2028}),
+    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570")),
     {ok, #{rows := [#{<<"orders">> := Orders, <<"items">> := Items}]}} = hstreamdb:execute(Client, ?TOTALS),
     io:format("~b orders with ~b items~n", [Orders, Items]),
 

@@ -5,7 +5,7 @@
 -define(STREAM, "example_orders").
 
 main([]) ->
-    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570"), #{edition => 2028}),
+    {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL", "hstream://127.0.0.1:6570")),
     %% A reader needs no subscription. Without `until', it would wait for new records.
     {ok, Reader} = hstreamdb:stream_reader(Client, ?STREAM, #{until => latest}),
     {ok, Totals} = hstreamdb:fold_records(Reader, fun add/2, #{}),

@@ -6,7 +6,7 @@
 main([]) ->
     %% The server uses a free port and a temporary directory.
     {ok, Server} = hstreamdb_testing:start(),
-    {ok, Client} = hstreamdb:connect(hstreamdb_testing:url(Server), #{edition => 2028}),
+    {ok, Client} = hstreamdb:connect(hstreamdb_testing:url(Server)),
     ok = hstreamdb:create_stream(Client, ?STREAM),
     {ok, Producer} = hstreamdb:producer(Client, ?STREAM),
     {ok, _Id} = hstreamdb:append(Producer, <<"alice">>, <<"2 apples">>),

@@ -6,7 +6,7 @@ const stream = 'example_orders'
 const subscription = 'example_billing'
 const lastOrder = 5
 
-const client = await connect(url, { edition: 2028 })
+const client = await connect(url)
 // A subscription remembers its acknowledgements. Recreate it so that every run starts at the first order.
 if (await client.subscriptionExists(subscription)) await client.deleteSubscription(subscription, { force: true })
 await client.createSubscription(subscription, stream)

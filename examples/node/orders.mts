@@ -10,7 +10,7 @@ const Invoice = z.object({ order_id: z.uuid(), ...terms })
 
 const traces = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(new ConsoleSpanExporter())] })
 traces.register()
-const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570', { edition: 2028, tracing: true })
+const client = await connect(process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570', { tracing: true })
 
 await client.createQueue('shop_orders')
 await client.createStream('shop_invoices')

@@ -17,7 +17,7 @@ const attribute = (record: ReceivedRecord, name: string) => record.attribute(nam
 test('a good order gets an invoice in its trace, and bad orders become dead letters', async (t) => {
   const server = await startServer()
   t.after(() => server.stop())
-  const client = await connect(server.url, { edition: 2028 })
+  const client = await connect(server.url)
   await client.createQueue('shop_orders')
   await client.createStream('shop_invoices')
   const first = async (stream: string, count: number) => {

@@ -11,7 +11,7 @@ const orders = [
   [5, 'bob', 'figs', 8],
 ]
 
-const client = await connect(url, { edition: 2028 })
+const client = await connect(url)
 await client.createStream(stream)
 
 const producer = await client.producer(stream)

@@ -7,7 +7,7 @@ const totals = 'SELECT COUNT(*) AS orders, SUM(quantity) AS items FROM example_o
 const large =
   'SELECT item, quantity FROM example_orders WHERE quantity > $1 EMIT CHANGES LIMIT 3 WITH (START = EARLIEST)'
 
-const client = await connect(url, { edition: 2028 })
+const client = await connect(url)
 const { rows } = await client.execute(totals)
 const [{ orders, items }] = rows
 console.log(`${orders} orders with ${items} items`)

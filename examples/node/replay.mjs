@@ -4,7 +4,7 @@ import { connect } from 'hstreamdb'
 const url = process.env.HSTREAM_URL ?? 'hstream://127.0.0.1:6570'
 const stream = 'example_orders'
 
-const client = await connect(url, { edition: 2028 })
+const client = await connect(url)
 const totals = new Map()
 // A reader needs no subscription. Without `until`, it would wait for new records.
 const reader = await client.streamReader(stream, { until: 'latest' })

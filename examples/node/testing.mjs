@@ -7,7 +7,7 @@ const stream = 'example_orders'
 
 // The server uses a free port and a temporary directory.
 const server = await startServer()
-const client = await connect(server.url, { edition: 2028 })
+const client = await connect(server.url)
 await client.createStream(stream)
 const producer = await client.producer(stream)
 await producer.append('2 apples', { key: 'alice' })

@@ -9,7 +9,7 @@ STREAM = "example_orders"
 SUBSCRIPTION = "example_billing"
 LAST_ORDER = 5
 
-with hstreamdb.sync.connect(URL, edition=2028) as client:
+with hstreamdb.sync.connect(URL) as client:
     # A subscription remembers its acknowledgements. Recreate it so that every run starts at the first order.
     if client.subscription_exists(SUBSCRIPTION):
         client.delete_subscription(SUBSCRIPTION, force=True)

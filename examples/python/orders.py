@@ -41,7 +41,7 @@ async def main() -> None:
     tracing = TracerProvider()
     tracing.add_span_processor(export.BatchSpanProcessor(export.ConsoleSpanExporter()))
     url = os.environ.get("HSTREAM_URL", "hstream://127.0.0.1:6570")
-    async with hstreamdb.connect(url, edition=2028, tracing=tracing) as client:
+    async with hstreamdb.connect(url, tracing=tracing) as client:
         await client.create_queue(ORDERS)
         await client.create_stream(INVOICES)
         async with client.producer(INVOICES, codec=Invoice) as invoices:

@@ -14,7 +14,7 @@ ORDERS = [
     (5, "bob", "figs", 8),
 ]
 
-with hstreamdb.sync.connect(URL, edition=2028) as client:
+with hstreamdb.sync.connect(URL) as client:
     client.create_stream(STREAM)
 
     with client.producer(STREAM) as producer:

@@ -9,7 +9,7 @@ TOTALS = "SELECT COUNT(*) AS orders, SUM(quantity) AS items FROM example_orders"
 # Without `START = EARLIEST`, the query would see only new records. Without `LIMIT`, it would run until you close it.
 LARGE = "SELECT item, quantity FROM example_orders WHERE quantity > $1 EMIT CHANGES LIMIT 3 WITH (START = EARLIEST)"
 
-with hstreamdb.sync.connect(URL, edition=2028) as client:
+with hstreamdb.sync.connect(URL) as client:
     for row in client.execute(TOTALS):
         print(f"{row['orders']} orders with {row['items']} items")
     for row in client.query(LARGE, [5]):

@@ -9,7 +9,7 @@ URL = os.environ.get("HSTREAM_URL", "hstream://127.0.0.1:6570")
 STREAM = "example_orders"
 
 totals: Counter[str] = Counter()
-with hstreamdb.sync.connect(URL, edition=2028) as client:
+with hstreamdb.sync.connect(URL) as client:
     # A reader needs no subscription. Without `until`, it would wait for new records.
     with client.stream_reader(STREAM, until="latest") as reader:
         for record in reader.records():

@@ -21,7 +21,7 @@ class OrderService(unittest.TestCase):
         order = Order(uuid4(), "alice", 2, Decimal("12.50"), datetime.now(timezone.utc))
         tracing = TracerProvider()
         server = hstreamdb.testing.Server()
-        with server, hstreamdb.sync.connect(server.url, edition=2028, tracing=tracing) as client:
+        with server, hstreamdb.sync.connect(server.url, tracing=tracing) as client:
             client.create_queue(ORDERS)
             with client.producer(ORDERS, codec=Order) as producer:
                 with tracing.get_tracer("shop").start_as_current_span("checkout") as checkout:

@@ -18,7 +18,7 @@ class Transform(unittest.TestCase):
     def setUp(self) -> None:
         self.server = hstreamdb.testing.Server()
         self.addCleanup(self.server.stop)
-        self.client = hstreamdb.sync.connect(self.server.url, edition=2028)
+        self.client = hstreamdb.sync.connect(self.server.url)
         self.addCleanup(self.client.close)
         self.client.create_stream(BASKETS)
         self.client.create_stream(ITEMS, shard_count=4)

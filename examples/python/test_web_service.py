@@ -23,7 +23,7 @@ class WebService(unittest.TestCase):
     def setUp(self) -> None:
         server = hstreamdb.testing.Server()
         self.addCleanup(server.stop)
-        self.client = hstreamdb.sync.connect(server.url, edition=2028)
+        self.client = hstreamdb.sync.connect(server.url)
         self.addCleanup(self.client.close)
         environment = mock.patch.dict(os.environ, HSTREAM_URL=server.url)
         environment.start()

@@ -6,7 +6,7 @@ import hstreamdb.testing
 STREAM = "example_orders"
 
 # The server uses a free port and a temporary directory.
-with hstreamdb.testing.Server() as server, hstreamdb.sync.connect(server.url, edition=2028) as client:
+with hstreamdb.testing.Server() as server, hstreamdb.sync.connect(server.url) as client:
     client.create_stream(STREAM)
     with client.producer(STREAM) as producer:
         producer.append(b"2 apples", key="alice")

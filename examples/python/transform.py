@@ -28,7 +28,7 @@ def main(shard_id: int, checkpoint: str) -> None:
         with open(checkpoint) as file:
             start, sequence = json.load(file)
     url = os.environ.get("HSTREAM_URL", "hstream://127.0.0.1:6570")
-    with hstreamdb.sync.connect(url, edition=2028) as client:
+    with hstreamdb.sync.connect(url) as client:
         producer = client.producer(ITEMS, name=f"split-{shard_id}")
         # One checkpoint covers up to 1,000 baskets, even if they were appended singly.
         with producer, client.shard_reader(BASKETS, shard_id, from_=start, batch_max_records=1000) as reader:

@@ -35,7 +35,7 @@ async def consume(consumer: hstreamdb.Consumer[Email]) -> None:
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[Dict[str, Any]]:
     url = os.environ.get("HSTREAM_URL", "hstream://127.0.0.1:6570")
-    async with hstreamdb.connect(url, edition=2028) as client:
+    async with hstreamdb.connect(url) as client:
         await client.create_queue(EMAILS)  # Every worker process runs this code.
         async with client.producer(EMAILS, codec=Email) as producer:
             async with client.consumer(EMAILS, codec=Email) as consumer:

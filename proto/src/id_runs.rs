@@ -9,9 +9,6 @@ use crate::api::RecordId;
 /// Maximum number of records that the runs of one message may cover. This bounds the work that a small message can
 /// cause.
 pub const MAX_RECORDS: u32 = 1 << 20;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_RECORDS`")]
-pub const MOST_RECORDS: u32 = MAX_RECORDS;
 
 /// Consecutive records in one batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

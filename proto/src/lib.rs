@@ -18,7 +18,6 @@ pub mod batch;
 #[doc(hidden)]
 pub mod change;
 pub mod compression;
-mod deprecated;
 pub mod directives;
 #[doc(hidden)]
 pub mod edition;
@@ -44,7 +43,6 @@ mod unary;
 #[doc(hidden)]
 pub mod workload;
 
-pub use deprecated::*;
 pub use record_id::ParseRecordIdError;
 
 /// Generated messages, the client stub and the server trait of `hstream.server.HStreamApi`.
@@ -55,7 +53,7 @@ pub mod api {
 
 /// Messages of the service `hstream.extension.Extensions`. `docs/protocol/README.md` describes its calls.
 ///
-/// The paths below are those under which releases before 0.7 serve these calls. Later servers serve them too.
+/// Our clients and nodes call these paths, although `Extensions` has the same calls.
 #[allow(missing_docs, missing_debug_implementations, clippy::all, rust_2018_idioms)]
 pub mod extension {
     include!("generated/hstream.extension.rs");
@@ -64,9 +62,6 @@ pub mod extension {
     pub const APPEND_BATCHES: &str = "/hstream.server.HStreamApi/AppendBatches";
     /// Maximum number of batches in one `AppendBatches` call.
     pub const MAX_BATCHES: usize = 1024;
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_BATCHES`")]
-    pub const MOST_BATCHES: usize = MAX_BATCHES;
 
     /// Path of the call that starts an instance of a named producer.
     pub const OPEN_PRODUCER: &str = "/hstream.server.HStreamApi/OpenProducer";
@@ -75,9 +70,6 @@ pub mod extension {
     pub const READ_SHARDS: &str = "/hstream.server.HStreamApi/ReadShards";
     /// Maximum number of shards in one `ReadShards` call.
     pub const MAX_READS: usize = 128;
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `MAX_READS`")]
-    pub const MOST_READS: usize = MAX_READS;
 
     /// Path of the call that starts, reads, resumes and closes a push query.
     pub const PUSH_QUERY: &str = "/hstream.server.HStreamApi/PushQuery";
@@ -109,7 +101,7 @@ pub mod extension {
 pub mod internal {
     include!("generated/hstream.internal.rs");
 
-    pub use crate::unary::{Transport, call_unary, is_missing_call};
+    pub use crate::unary::{Transport, call_unary};
 
     /// The serialised `FileDescriptorSet` of the services that clients call, with comments.
     pub const PUBLIC_DESCRIPTORS: &[u8] = include_bytes!("generated/public_descriptors.bin");

@@ -69,14 +69,11 @@ pub const CAPABILITY_SELECT: &str = "select";
 /// Capability: the server supports `Execute`.
 pub const CAPABILITY_EXECUTE: &str = "execute";
 
-/// Capability: the server applies [`EDITION`] 2027.
-pub const CAPABILITY_EDITION_2027: &str = "edition-2027";
-
-/// Capability: the server applies [`EDITION`] 2028.
+/// Capability: the server is of release 1.0 or later, and has all other capabilities.
 pub const CAPABILITY_EDITION_2028: &str = "edition-2028";
 
-/// Request metadata of the calls that run SQL or create a connector: the year of the edition whose values apply to the
-/// options that the request does not set. Servers before 0.9 ignore it.
+/// Request metadata of the calls that run SQL or create a connector: [`YEAR`](crate::edition::YEAR). A node of
+/// 1.0 applies its safe defaults only to a request that has it.
 pub const EDITION: &str = "x-hstream-edition";
 
 /// `StreamingFetch` request metadata: decimal `u32`. The number of batches that the server may send before the

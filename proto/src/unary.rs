@@ -3,7 +3,6 @@
 //! tonic's code is monomorphised for each pair of request and response types, and the protocol has 66 unary calls.
 //! With this module the generated clients and servers share one copy. `tests/generated.rs` rewrites them to use it.
 
-use crate::error_body::ErrorBody;
 use bytes::{Buf as _, Bytes};
 use prost::{EncodeError, Message};
 use std::future::ready;
@@ -13,7 +12,7 @@ use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::codegen::{Body as HttpBody, BoxFuture, StdError};
 use tonic::server::UnaryService;
-use tonic::{Code, Request, Response, Status};
+use tonic::{Request, Response, Status};
 
 /// An outgoing message of any type.
 pub(crate) type Outgoing = Box<dyn Encode>;
@@ -99,11 +98,6 @@ pub async fn call_unary<T: Transport, Q: Message + 'static, R: Message + Default
 ) -> Result<Response<R>, Status> {
     grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
     response(grpc.unary(request(message), PathAndQuery::from_static(path), Untyped).await?)
-}
-
-/// Returns whether the server lacks the call. A server that has it refuses with an error body.
-pub fn is_missing_call(status: &Status) -> bool {
-    status.code() == Code::Unimplemented && ErrorBody::parse(status.message()).is_none()
 }
 
 /// The type-erased server handler of one call, for [`Untyped`].

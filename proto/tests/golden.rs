@@ -1,11 +1,10 @@
-//! Checks this crate against the golden vectors that all languages share, and against the released editions.
+//! Checks this crate against the golden vectors that all languages share.
 
 use bytes::Bytes;
 use hstreamdb_proto::{
     api::{CompressionType, HStreamRecord},
     batch::split_records,
     compression::decompress,
-    edition::{Edition, Scope},
     error_body::ErrorBody,
     label::{self, PlainRow, SqlValue},
     partition::{even_range, key_hash},
@@ -102,38 +101,4 @@ fn labels_have_their_type_and_plain_value() {
             assert_eq!(value.to_plain().to_string(), plain);
         }
     }
-}
-
-#[test]
-fn edition_2027_is_frozen() {
-    let released = [
-        (Scope::Client, "native", "true"),
-        (Scope::Client, "reconnect_after_fork", "true"),
-        (Scope::Client, "retry_first_append", "true"),
-        (Scope::Stream, "backlog_duration_secs", "0"),
-        (Scope::Stream, "if_not_exists", "true"),
-        (Scope::Subscription, "offset", "earliest"),
-        (Scope::Subscription, "if_not_exists", "true"),
-        (Scope::Queue, "backoff_on_lost_worker", "true"),
-        (Scope::Producer, "flush_at_exit", "true"),
-        (Scope::Producer, "on_misfit", "refuse"),
-        (Scope::Consumer, "nack_backoff_ms", "1000"),
-        (Scope::Consumer, "redeliver_on_lease_end", "true"),
-        (Scope::Handler, "on_error", "nack"),
-        (Scope::Handler, "on_unreadable", "nack"),
-        (Scope::Handler, "order_by", "auto"),
-        (Scope::Handler, "stop_waits_for_calls", "true"),
-        (Scope::Statement, "DURATION", "UNLIMITED"),
-        (Scope::Statement, "IF_NOT_EXISTS", "TRUE"),
-        (Scope::Statement, "ONLINE", "TRUE"),
-        (Scope::Statement, "START", "EARLIEST"),
-        (Scope::Statement, "STRICT", "TRUE"),
-        (Scope::Statement, "WAIT", "TRUE"),
-        (Scope::Sink, "keep_position", "true"),
-        (Scope::Server, "auto-resume-queries", "true"),
-        (Scope::Server, "postgres-client-time-zone", "true"),
-    ];
-    let entries: Vec<_> =
-        Edition::E2027.entries().map(|entry| (entry.scope, entry.option, entry.value)).collect();
-    assert_eq!(entries, released, "programs rely on these defaults; a change needs a new edition");
 }

@@ -17,7 +17,6 @@
 //! | `audit` | The audit log. |
 //! | `operations` | Operations on streams, subscriptions, queries and connectors, independently of the protocol. |
 //! | `statement` | Runs SQL statements, independently of the protocol. |
-//! | `edition` | Turns an edition into options, for the entrances that follow. |
 //! | `postgres` | The PostgreSQL port. |
 //! | `api` | gRPC. |
 //! | `http` | REST, the console, metrics and probes. |
@@ -35,7 +34,6 @@ mod audit;
 pub mod backup;
 pub mod config;
 mod disk_space;
-mod edition;
 pub mod http;
 pub mod io;
 pub mod local_cluster;
@@ -63,7 +61,6 @@ pub use hstream_streams::{auth, connection, error, limits, reader, stats, stream
 use hstream_task as task;
 #[cfg(test)]
 use hstream_testkit::sample;
-pub use local_cluster as test_cluster;
 
 /// Storage: the store traits, the embedded store and the NATS JetStream store.
 pub mod store {

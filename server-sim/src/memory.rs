@@ -1,7 +1,7 @@
 //! Applies the memory limit to the process, and returns freed memory to the system.
 
 use crate::store::memory::{self, LimitSource, MemoryLimit};
-use hstream_query::internal::MemoryUsage;
+use hstream_query::MemoryUsage;
 use std::time::Duration;
 use tokio::runtime::Builder;
 use tokio::time::{Instant, sleep};

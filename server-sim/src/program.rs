@@ -10,13 +10,11 @@ use crate::signals::Signals;
 use crate::tls::InternalTls;
 use crate::{backup, log_output, manual, memory, query, test_server, tls};
 use clap::error::ErrorKind;
-use hstream_query::Engine;
-use hstream_query::internal::WithDefaultDialect;
-use hstream_query::internal::Zone;
+use hstream_query::Engine as _;
+use hstream_query::engine::Zone;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// How long running calls may take to finish after a signal.
@@ -33,13 +31,12 @@ pub fn main() -> ExitCode {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => fail(&format!("cannot write the manual to {}: {error}", folder.display())),
         },
-        _ => run(NodeConfig::default().sql),
+        _ => run(),
     }
 }
 
-/// Runs the program with this process's command line and the given SQL engine. Without an engine, the query
-/// RPCs return `UNIMPLEMENTED`.
-pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
+/// Runs the program with this process's command line.
+fn run() -> ExitCode {
     forbid_core_dumps();
     let arguments = match Arguments::read() {
         Ok(arguments) => arguments,
@@ -56,8 +53,8 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
         Err(help) => {
             // A failure to print cannot be reported anywhere.
             let _ = help.print();
-            if let (ErrorKind::DisplayVersion, Some(engine)) = (help.kind(), engine) {
-                println!("SQL: {}", engine.version());
+            if help.kind() == ErrorKind::DisplayVersion {
+                println!("SQL: {}", hstream_sql::Sql.version());
                 println!("Time zones: {}", Zone::rules_version());
             }
             return ExitCode::SUCCESS;
@@ -82,9 +79,7 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
             memory_limit,
             state_limit,
             pauses_queries,
-            resumes_queries,
             pauses_connectors,
-            counts_delayed_records,
             reloads_on_hangup,
             webhooks_without_client_cert,
             postgres,
@@ -97,29 +92,16 @@ pub fn run(engine: Option<Arc<dyn Engine>>) -> ExitCode {
     let limit = memory::apply_limit(memory_limit);
     state_limit.apply();
     settings.node.limits = settings.node.limits.scaled();
-    hstream_records::internal::expect_batches_of(settings.node.max_record_size as usize);
-    if counts_delayed_records {
-        hstream_streams::subscription::Subscriptions::count_delayed_records();
-    }
+    hstream_records::expect_batches_of(settings.node.max_record_size as usize);
     if webhooks_without_client_cert {
         tls::admit_webhook_senders();
     }
     if pauses_queries {
         query::pause_at_start();
     }
-    if resumes_queries {
-        query::resume_after_shortages();
-    }
     if pauses_connectors {
-        hstream_connectors::internal::pause_all_at_start();
+        hstream_connectors::pause_all_at_start();
     }
-    // The settings have `--sql-dialect` as the default of their own engine.
-    settings.node.sql = match settings.node.sql.as_ref().map(|own| (own.default_dialect(), own.dialect())) {
-        Some((default, latest)) if default < latest => {
-            engine.map(|engine| WithDefaultDialect::wrap(engine, default))
-        }
-        _ => engine,
-    };
     let log = match log_output::start_as(&settings.log, log_format) {
         Ok(log) => log,
         Err(text) => return fail(&text),

@@ -15,7 +15,7 @@ async fn appended_records_are_read_back_with_their_ids() {
     let request = append_request(shard, batch(vec![record("k", "a"), record("k", "b")]));
     let answer = client.append(request).await.unwrap();
     let capabilities = answer.metadata().get(metadata::CAPABILITIES).unwrap().to_str().unwrap();
-    let expected = "producer-sequence,ack-confirmation,subscription-policy,batch-credit,delivery-reports,session-leases,append-batches,read-shards,push-query,select,work-queues,named-producers,holds,annotated-appends,execute,edition-2027,edition-2028";
+    let expected = "producer-sequence,ack-confirmation,subscription-policy,batch-credit,delivery-reports,session-leases,append-batches,read-shards,push-query,select,work-queues,named-producers,holds,annotated-appends,execute,edition-2028";
     assert_eq!(capabilities, expected);
     let answer = answer.into_inner();
     assert_eq!((answer.stream_name.as_str(), answer.shard_id), ("any", shard));

@@ -5,7 +5,8 @@ use hstream_server::store::condition::Priority;
 use hstream_server::store::disk::FaultDisk;
 use hstream_server::store::embedded::EmbeddedOptions;
 use hstream_testkit::eventually;
-use hstreamdb::{AdminAnswer, Client, Row};
+use hstreamdb::admin::AdminAnswer;
+use hstreamdb::{Client, Row};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::{Value, json};
@@ -15,7 +16,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = hstream_testkit::HANG_TIMEOUT;
 
 /// Returns a statement with 4 kB of random text in each row.
-fn upserts(ids: std::ops::Range<u64>) -> String {
+fn inserts(ids: std::ops::Range<u64>) -> String {
     let mut chance = StdRng::seed_from_u64(ids.end);
     let mut note = || String::from_iter((0..125).map(|_| format!("{:032x}", chance.random::<u128>())));
     format!(
@@ -59,11 +60,11 @@ impl Machine {
     }
 
     async fn run(&self, sql: &str) {
-        self.client.execute_query(sql).await.unwrap();
+        self.client.execute(sql, ()).await.unwrap();
     }
 
     async fn refusal(&self, sql: &str) -> String {
-        let error = self.client.execute_query(sql).await.unwrap_err();
+        let error = self.client.execute(sql, ()).await.unwrap_err();
         assert!(!error.may_have_been_applied(), "{error}");
         error.to_string()
     }
@@ -75,7 +76,7 @@ impl Machine {
         if has_view {
             machine.run("CREATE VIEW v AS SELECT COUNT(*) AS n FROM t").await;
         }
-        machine.run(&upserts(0..100)).await;
+        machine.run(&inserts(0..100)).await;
         assert_eq!(machine.count().await, 100);
         machine
     }
@@ -103,7 +104,7 @@ async fn a_full_disk_is_reported_and_a_view_stays_readable_across_a_restart() {
     let reserve = EmbeddedOptions::default().reserve_bytes;
     let machine = Machine::start(&disk).await;
     for sql in ["CREATE STREAM s", "CREATE VIEW v AS SELECT k, COUNT(*) AS n FROM s GROUP BY k", INSERT] {
-        machine.client.execute_query(sql).await.unwrap();
+        machine.run(sql).await;
     }
     assert_eq!(machine.view().await, (json!([{"k": "a", "n": 1}]), vec![]));
     assert_eq!(machine.problems().await, [""; 0]);
@@ -120,7 +121,7 @@ async fn a_full_disk_is_reported_and_a_view_stays_readable_across_a_restart() {
 
     disk.set_capacity(None);
     assert_eq!(machine.problems().await, [""; 0]);
-    machine.client.execute_query(INSERT).await.unwrap();
+    machine.run(INSERT).await;
     let is_current = async || (machine.view().await == (json!([{"k": "a", "n": 2}]), vec![])).then_some(());
     eventually("the view continues", TIMEOUT, is_current).await;
     machine.stop().await;
@@ -148,7 +149,7 @@ async fn only_a_truncation_passes_the_changes_that_wait_for_space() {
     let machine = Machine::with_table(&disk, false).await;
     let query = machine.client.list_queries().await.unwrap().remove(0).id;
     machine.client.pause_query(&query).await.unwrap();
-    machine.run(&upserts(100..110)).await;
+    machine.run(&format!("{} WITH (WAIT = FALSE)", inserts(100..110))).await;
     leave(&disk, Priority::Freeing, 200 << 10);
     machine.client.resume_query(&query).await.unwrap();
     // The table's refusal shows that it has read the changes.
@@ -183,11 +184,11 @@ async fn deleted_rows_free_their_space_although_the_others_do_not_fit_twice() {
     let disk = FaultDisk::new();
     let machine = Machine::with_table(&disk, false).await;
     for first in (100..1000).step_by(100) {
-        machine.run(&upserts(first..first + 100)).await;
+        machine.run(&inserts(first..first + 100)).await;
         assert_eq!(machine.count().await, first + 100);
     }
     machine.run("DELETE FROM t WHERE id >= 600").await;
-    let rows = machine.client.execute_query("SELECT * FROM t").await.unwrap();
+    let rows = machine.client.execute("SELECT * FROM t", ()).await.unwrap().all().await.unwrap();
     machine.stop().await;
 
     let before = disk.used();
@@ -198,7 +199,10 @@ async fn deleted_rows_free_their_space_although_the_others_do_not_fit_twice() {
     machine.stop().await;
 
     let machine = Machine::start(&disk).await;
-    assert!(rows.len() == 600 && machine.client.execute_query("SELECT * FROM t").await.unwrap() == rows);
+    assert!(
+        rows.len() == 600
+            && machine.client.execute("SELECT * FROM t", ()).await.unwrap().all().await.unwrap() == rows
+    );
     machine.stop().await;
 }
 

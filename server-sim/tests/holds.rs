@@ -1,10 +1,11 @@
 //! Tests of holds through a node, with a subscription as the holder.
 
 use crate::support::fetch::{attach, subscription, unsubscribe};
-use crate::support::worker::table;
+use crate::support::management::{expire, rewind, set_retention};
 use crate::support::*;
 use hstream_testkit::Store;
-use hstreamdb::{ErrorKind, Offset, TrimOptions};
+use hstreamdb::admin::TrimOptions;
+use hstreamdb::{ErrorKind, Offset};
 use hstreamdb_proto::api::{RecordId, SpecialOffset, TrimShardRequest};
 use hstreamdb_proto::metadata::HOLD_RECORDS;
 use tonic::{Code, Request};
@@ -58,7 +59,7 @@ async fn every_trim_of_held_records_needs_force_and_the_loss_survives_a_restart(
     client.trim_shards("s", &second).await.unwrap();
     assert_eq!(payloads(&read_all(&mut node.client, shard).await), ["b", "c"]);
 
-    table(&mut node.client, "server sub seek keeper --to earliest --force").await;
+    rewind(node.node.address(), "keeper", true).await;
     client.trim_stream_with("s", Offset::Latest, TrimOptions::new().force(true)).await.unwrap();
     let has_lost_two = async |client: hstreamdb::Client| {
         let status = client.subscription_status("keeper").await.unwrap();
@@ -85,19 +86,15 @@ async fn records_expire_up_to_the_hold_after_a_restart_and_all_once_it_ends() {
     node.stop().await;
 
     let mut node = TestNode::start(dir.path()).await;
-    let expires_to = async |client: &mut Client, stream: &str, records: &str| {
-        poll("records expire", async || {
-            // Each change looks for expired records.
-            table(client, &format!("server stream alter {stream} -b 1")).await;
-            table(client, &format!("server stream storage {stream}")).await[0][2] == records
-        })
-        .await;
+    let address = node.node.address();
+    let expires_to = async |stream: &str, records: u64| {
+        poll("records expire", async || expire(address, stream).await == records).await;
     };
-    expires_to(&mut node.client, "other", "0").await;
-    expires_to(&mut node.client, "s", "1").await;
+    expires_to("other", 0).await;
+    expires_to("s", 1).await;
     assert_eq!(payloads(&read_all(&mut node.client, shard).await), ["b"]);
     unsubscribe(&mut node.client, "keeper", true).await.unwrap();
-    expires_to(&mut node.client, "s", "0").await;
+    expires_to("s", 0).await;
     node.stop().await;
 }
 
@@ -106,7 +103,7 @@ async fn the_status_warns_while_held_records_have_a_ttl() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = TestNode::start(dir.path()).await;
     let shard = create(&mut node.client, "s", 1).await[0];
-    table(&mut node.client, "server stream alter s -b 3600").await;
+    set_retention(node.node.address(), "s", 3600).await;
     let earlier = append(&mut node.client, shard, "earlier").await;
     hold(&mut node).await;
     append(&mut node.client, shard, "later").await;

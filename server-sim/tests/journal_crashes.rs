@@ -3,10 +3,10 @@
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use hstream_query::engine::{Command, Context, Dialect, Operator, Query, Statement};
-use hstream_query::internal::{
-    InputHold, RunHooks, StatementRequest, TableHooks, TableLink, serve_with_hold,
+use hstream_query::{
+    Engine as _, InputHold, RunHooks, RunStart, StatementRequest, StoppedView, TableHooks, TableLink,
+    serve_with_hold,
 };
-use hstream_query::{Engine as _, RunStart, StoppedView};
 use hstream_sql::Sql;
 use hstream_store::condition::AppendCondition;
 use hstream_store::disk::{Disk, FaultDisk};

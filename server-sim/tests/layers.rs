@@ -28,22 +28,3 @@ fn statements_operations_and_queries_use_no_transport_library() {
         }
     }
 }
-
-#[test]
-fn only_the_entrances_know_the_edition() {
-    for source in SOURCES.iter().filter(|source| source.module != ["edition"]) {
-        let is_entrance = ["src/api", "src/http", "src/postgres", "src/config"]
-            .iter()
-            .any(|folder| source.file.starts_with(folder));
-        assert!(
-            !source.names("Edition") && (is_entrance || !source.names("EditionValues")),
-            "{}",
-            source.file.display()
-        );
-    }
-    for name in ["streams", "connectors", "query", "sql"] {
-        for source in sources(format!("crates/{name}/src")) {
-            assert!(!source.names("Edition"), "{}", source.file.display());
-        }
-    }
-}

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use bytes::Bytes;
-use hstream_query::numbering::Numbering;
+use hstream_query::test_engine::TestEngine;
 use hstream_server::auth::Tokens;
 use hstream_server::cluster::ClusterConfig;
 use hstream_server::net::Net;
@@ -45,7 +45,7 @@ async fn start_over(store: &EmbeddedStore, tokens: &[&str]) -> Node {
         ..ClusterConfig::default()
     };
     let (sql, tokens) =
-        (Some(Arc::new(Numbering) as _), Tokens::new(tokens.iter().map(|line| (*line).to_owned())));
+        (Some(Arc::new(TestEngine) as _), Tokens::new(tokens.iter().map(|line| (*line).to_owned())));
     let config = NodeConfig { port: 0, internal_port, cluster, sql, tokens, ..NodeConfig::default() };
     let node = Node::start_over(config, Stores::of(store), Net::new()).await.unwrap();
     poll("it serves", async || node.is_ready()).await;

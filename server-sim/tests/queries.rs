@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use hstream_query::engine::{self, Engine, Operator, Rows, SqlError, Step};
-use hstream_query::numbering::{Numbering, check};
+use hstream_query::test_engine::{TestEngine, check};
 use hstream_server::node::NodeConfig;
 use hstreamdb_proto::api::*;
 use prost::Message as _;
@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tonic::{Code, Status};
 
 async fn start(data_dir: &Path) -> TestNode {
-    let (data_dir, sql) = (data_dir.to_owned(), Some(Arc::new(Numbering) as _));
+    let (data_dir, sql) = (data_dir.to_owned(), Some(Arc::new(TestEngine) as _));
     TestNode::start_with(NodeConfig { port: 0, data_dir, sql, ..NodeConfig::default() }).await
 }
 
@@ -332,15 +332,19 @@ struct Failing(Arc<AtomicU32>);
 
 impl Engine for Failing {
     fn version(&self) -> String {
-        Numbering.version()
+        TestEngine.version()
     }
 
     fn parse(&self, text: &str, context: &engine::Context) -> Result<engine::Command, SqlError> {
-        Numbering.parse(text, context)
+        TestEngine.parse(text, context)
     }
 
     fn plan(&self, _: &engine::Query, _: &engine::Context) -> Result<Box<dyn Operator>, SqlError> {
         Ok(Box::new(self.clone()))
+    }
+
+    fn describe_plan(&self, query: &engine::Query, context: &engine::Context) -> Result<String, SqlError> {
+        TestEngine.describe_plan(query, context)
     }
 }
 

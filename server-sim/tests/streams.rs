@@ -222,7 +222,7 @@ async fn single_node_describes_itself_as_the_cluster() {
     let capabilities = answer.metadata().get("x-hstream-capabilities").unwrap();
     assert_eq!(
         capabilities,
-        "producer-sequence,ack-confirmation,subscription-policy,batch-credit,delivery-reports,session-leases,append-batches,read-shards,push-query,select,work-queues,named-producers,holds,annotated-appends,execute,edition-2027,edition-2028"
+        "producer-sequence,ack-confirmation,subscription-policy,batch-credit,delivery-reports,session-leases,append-batches,read-shards,push-query,select,work-queues,named-producers,holds,annotated-appends,execute,edition-2028"
     );
     let cluster = answer.into_inner();
     assert_eq!(cluster.protocol_version, "0.1.0");

@@ -3,9 +3,14 @@
 use crate::http::{shorten_ack_timeout, with_http};
 use crate::support::consumer::Consumer;
 use crate::support::fetch::subscription;
-use crate::support::worker::{create_with, table};
+use crate::support::management::{alteration, manage, policy_of, shard_lag};
+use crate::support::worker::create_with;
 use crate::support::*;
 use hstreamdb_proto::api::*;
+use hstreamdb_proto::management::{
+    AlterSubscriptionRequest, GetSubscriptionLagRequest, RedeliveryPolicy, SeekSubscriptionRequest,
+    seek_subscription_request::To,
+};
 use hstreamdb_proto::metadata::{
     ACK_CONFIRMATION, CAPABILITIES, MAX_DELIVERIES, REDELIVER_ON_DISCONNECT, SUBSCRIPTION_INCARNATION,
 };
@@ -34,7 +39,7 @@ async fn records_delivered_too_often_go_to_the_dead_letter_stream_once() {
     let mut consumer = Consumer::attach(&client, "sub", "c").await.unwrap();
     let first = consumer.next().await;
     consumer.ack(vec![first.record_ids[1]]).await;
-    poll("the acknowledgement arrives", async || table(&mut client, "server sub lag sub").await[0][5] == "2")
+    poll("the acknowledgement arrives", async || shard_lag(node.address(), "sub").await.unacked_records == 2)
         .await;
     shorten_ack_timeout(node.http_address().unwrap(), "sub", &[]).await;
     assert_eq!(payloads(&[consumer.next().await]), ["poison", "poison too"]);
@@ -152,56 +157,48 @@ async fn consumer_gets_ack_confirmations_on_request() {
 #[tokio::test]
 async fn operators_see_the_lag_and_move_a_subscription() {
     let dir = tempfile::tempdir().unwrap();
-    let TestNode { node: _node, mut client } = TestNode::start(dir.path()).await;
+    let TestNode { node, mut client } = TestNode::start(dir.path()).await;
     let shard = create(&mut client, "s", 1).await[0];
     client.create_subscription(subscription("sub", "s", 600)).await.unwrap();
     let mut ids = Vec::new();
     for payload in ["a", "b", "c"] {
         ids.push(append(&mut client, shard, payload).await);
     }
-    let lag = table(&mut client, "server sub lag sub").await;
-    let tail = ids[2].batch_id.to_string();
-    let start = (ids[0].batch_id - 1).to_string();
-    let [of, committed, delivered, newest, behind, unacked, records, is_estimate] =
-        lag[0].clone().try_into().unwrap();
-    assert_eq!([records, is_estimate], ["3", "false"]);
-    assert_eq!((of, newest, unacked), (shard.to_string(), tail.clone(), "0".into()));
-    assert!(committed == delivered && committed.parse::<u64>().unwrap() < ids[0].batch_id, "{lag:?}");
+    let lag = shard_lag(node.address(), "sub").await;
+    let committed = lag.committed_batch_id;
+    assert_eq!((lag.records, lag.is_estimate), (3, false));
+    assert_eq!((lag.shard_id, lag.tail_batch_id, lag.unacked_records), (shard, ids[2].batch_id, 0));
+    assert!(committed == lag.delivered_batch_id && committed < ids[0].batch_id, "{lag:?}");
     // If the LSNs have gaps, the batch count is an upper bound.
-    let dense = start == committed;
-    assert!(if dense { behind == "3" } else { behind.parse::<u64>().unwrap() >= 3 }, "{lag:?}");
+    let dense = committed == ids[0].batch_id - 1;
+    assert!(if dense { lag.batches == 3 } else { lag.batches >= 3 }, "{lag:?}");
 
     let mut consumer = Consumer::attach(&client, "sub", "c").await.unwrap();
     assert_eq!(consumer.take().await, ["a"]);
     assert_eq!(payloads(&[consumer.next().await]), ["b"]);
     poll("the acknowledgement shows", async || {
-        let lag = table(&mut client, "server sub lag sub").await;
-        (lag[0][4] == "2" || !dense) && lag[0][5] == "2" && lag[0][1] == ids[0].batch_id.to_string()
+        let lag = shard_lag(node.address(), "sub").await;
+        (lag.batches == 2 || !dense) && lag.unacked_records == 2 && lag.committed_batch_id == ids[0].batch_id
     })
     .await;
 
-    let seek = |to: &str, force: &str| AdminCommandRequest {
-        command: format!("server sub seek sub --to {to} {force}"),
+    let seek = |to, force| {
+        manage(node.address(), SeekSubscriptionRequest { subscription_id: "sub".into(), to: Some(to), force })
     };
-    let (code, body) = refusal(client.send_admin_command(seek("earliest", "")).await);
+    let (code, body) = refusal(seek(To::SpecialOffset(SpecialOffset::Earliest.into()), false).await);
     assert_eq!((code, body.unwrap().0), (Code::FailedPrecondition, 305));
-    for to in ["yesterday", "1-2", "-5"] {
-        let (code, body) = refusal(client.send_admin_command(seek(to, "")).await);
-        assert_eq!((code, body), (Code::Internal, None), "{to}");
-    }
-    let foreign = format!("{}-{}-0", shard + 1, ids[0].batch_id);
-    let (code, body) = refusal(client.send_admin_command(seek(&foreign, "-f")).await);
+    let foreign = RecordId { shard_id: shard + 1, ..ids[0] };
+    let (code, body) = refusal(seek(To::RecordId(foreign), true).await);
     assert_eq!((code, body.unwrap().0), (Code::InvalidArgument, 210));
     assert_eq!(payloads(&[consumer.next().await]), ["c"], "a refused seek disconnects no consumer");
 
-    let moved = table(&mut client, &format!("server sub seek sub --to {} -f", ids[1])).await;
-    assert_eq!(moved, [[shard.to_string(), ids[1].batch_id.to_string(), ids[1].to_string()]]);
+    assert_eq!(seek(To::RecordId(ids[1]), true).await.unwrap().next, [ids[1]]);
     assert_eq!(consumer.end().await.unwrap_err().code(), Code::Unavailable);
     let mut consumer = Consumer::attach(&client, "sub", "c").await.unwrap();
     assert_eq!((consumer.take().await, consumer.take().await), (vec!["b".into()], vec!["c".into()]));
     consumer.finish().await;
-    let missing = AdminCommandRequest { command: "server sub lag nobody".into() };
-    let (code, body) = refusal(client.send_admin_command(missing).await);
+    let missing = GetSubscriptionLagRequest { subscription_id: "nobody".into() };
+    let (code, body) = refusal(manage(node.address(), missing).await);
     assert_eq!((code, body.unwrap().0), (Code::NotFound, 300));
 }
 
@@ -218,24 +215,30 @@ async fn policy_changes_apply_to_attached_consumers_and_are_durable() {
     lost.next().await;
     let mut next = Consumer::attach(&client, "sub", "next").await.unwrap();
     next.silent().await;
-    assert_eq!(table(&mut client, "server sub policy sub").await, [["sub", "false", "0", ""]]);
-    let changed = table(&mut client, "server sub policy sub --redeliver-on-disconnect true").await;
-    assert_eq!(changed, [["sub", "true", "0", ""]]);
+    let address = node.address();
+    let alter =
+        async |change| manage(address, change).await.map(|set| set.policy.unwrap().redelivery.unwrap());
+    assert_eq!(policy_of(address, "sub").await.redelivery, Some(RedeliveryPolicy::default()));
+    let redelivers = RedeliveryPolicy { redeliver_on_disconnect: true, ..Default::default() };
+    let change = AlterSubscriptionRequest { redeliver_on_disconnect: Some(true), ..alteration("sub") };
+    assert_eq!(alter(change).await.unwrap(), redelivers);
     drop((lost, other));
     assert_eq!(payloads(&[next.next().await]), ["precious"]);
-    let changed = "server sub policy sub --max-deliveries 2 --dead-letter-stream dead";
-    assert_eq!(table(&mut client, changed).await, [["sub", "true", "2", "dead"]]);
-    let lifted = "server sub policy sub --max-deliveries 0";
-    assert_eq!(table(&mut client, lifted).await, [["sub", "true", "0", ""]]);
-    let nonsense = AdminCommandRequest { command: "server sub policy sub --max-deliveries 2".into() };
-    let (code, body) = refusal(client.send_admin_command(nonsense).await);
+    let limit =
+        |deliveries| AlterSubscriptionRequest { max_deliveries: Some(deliveries), ..alteration("sub") };
+    let dead_letter_stream = Some("dead".to_owned());
+    let change = AlterSubscriptionRequest { dead_letter_stream: dead_letter_stream.clone(), ..limit(2) };
+    let limited = RedeliveryPolicy { max_deliveries: 2, dead_letter_stream, ..redelivers };
+    assert_eq!(alter(change).await.unwrap(), limited);
+    assert_eq!(alter(limit(0)).await.unwrap(), redelivers);
+    let (code, body) = refusal(alter(limit(2)).await);
     assert_eq!((code, body.unwrap().1), (Code::InvalidArgument, "InvalidRequest".into()));
     drop(next);
     TestNode { node, client }.stop().await;
-    let TestNode { node: _node, mut client } = TestNode::start(dir.path()).await;
+    let restarted = TestNode::start(dir.path()).await;
     assert_eq!(
-        table(&mut client, "server sub policy sub").await,
-        [["sub", "true", "0", ""]],
+        policy_of(restarted.node.address(), "sub").await.redelivery,
+        Some(redelivers),
         "it is durable"
     );
 }

@@ -1,10 +1,12 @@
 //! Tests of negative acknowledgements, rejections, deadline extension, back-off and strict order.
 
 use crate::support::fetch::{attach, subscription, unsubscribe};
-use crate::support::worker::{Worker, create_with, table};
+use crate::support::management::{alteration, manage, policy_of, rewind, shard_lag};
+use crate::support::worker::{Worker, create_with};
 use crate::support::*;
 use hstreamdb_proto::api::*;
 use hstreamdb_proto::directives::Directive;
+use hstreamdb_proto::management::{AlterSubscriptionRequest, SubscriptionPolicy};
 use hstreamdb_proto::metadata::{
     BACKOFF_BASE_MS, BACKOFF_MAX_MS, CAPABILITIES, CAPABILITY_WORK_QUEUES, DELIVERY_REPORTS,
     HAS_DEAD_LETTER_STREAM, MAX_DELIVERIES, STRICT_ORDER,
@@ -67,13 +69,13 @@ async fn rejections_delays_and_counts_outlast_the_consumer_and_a_restart() {
     worker.report(Directive::Nack(None), first[0], "").await;
     worker.finish().await;
     assert_eq!(dead_letters(&mut node.client, dead).await[1..], ["later 2 None"]);
-    assert_eq!(table(&mut node.client, &format!("server sub lag {id}")).await[0][6], "0");
+    assert_eq!(shard_lag(node.node.address(), id).await.records, 0);
 }
 
 #[tokio::test]
 async fn a_rejected_record_waits_for_a_deleted_dead_letter_stream() {
     let dir = tempfile::tempdir().unwrap();
-    let TestNode { node: _node, mut client } = TestNode::start(dir.path()).await;
+    let TestNode { node, mut client } = TestNode::start(dir.path()).await;
     let shard = create(&mut client, "s", 1).await[0];
     create(&mut client, "dead", 1).await;
     create_with(&mut client, subscription("sub", "s", 600), &[(MAX_DELIVERIES, "5")], Some(b"dead"))
@@ -86,7 +88,7 @@ async fn a_rejected_record_waits_for_a_deleted_dead_letter_stream() {
     worker.expect(&["bad"], 1).await;
     worker.report(Directive::Reject, id, "why").await;
     worker.finish().await;
-    assert_eq!(table(&mut client, "server sub lag sub").await[0][6], "1");
+    assert_eq!(shard_lag(node.address(), "sub").await.records, 1);
     let dead = create(&mut client, "dead", 1).await[0];
     poll("the dead letter arrives", async || {
         dead_letters(&mut client, dead).await == [r#"bad 1 Some("why")"#]
@@ -120,7 +122,7 @@ async fn strict_order_holds_for_upstream_consumers_across_a_seek_and_a_restart()
         consumer.ack(vec![heads.record_ids[0]]).await;
         assert_eq!(consumer.take().await, ["a2"]);
         consumer.finish().await;
-        table(&mut node.client, "server sub seek sub --to earliest").await;
+        rewind(node.node.address(), "sub", false).await;
         node.stop().await;
         node = TestNode::start(dir.path()).await;
     }
@@ -134,7 +136,7 @@ async fn strict_order_holds_for_upstream_consumers_across_a_seek_and_a_restart()
 #[tokio::test]
 async fn the_back_off_is_validated_and_changes_while_consumers_are_attached() {
     let dir = tempfile::tempdir().unwrap();
-    let TestNode { node: _node, mut client } = TestNode::start(dir.path()).await;
+    let TestNode { node, mut client } = TestNode::start(dir.path()).await;
     let shard = create(&mut client, "s", 1).await[0];
     let cases: [(&[_], _); 5] = [
         (&[(BACKOFF_BASE_MS, "1s")], "milliseconds"),
@@ -151,20 +153,19 @@ async fn the_back_off_is_validated_and_changes_while_consumers_are_attached() {
     create_with(&mut client, subscription("sub", "s", 600), &keys, None).await.unwrap();
     let again = create_with(&mut client, subscription("sub", "s", 600), &keys[..1], None).await;
     assert_eq!(again.unwrap_err().code(), Code::AlreadyExists);
-    assert_eq!(
-        table(&mut client, "server sub queue sub").await,
-        [["sub", "3600000", "7200000", "true", "false"]]
-    );
+    let settings = |policy: SubscriptionPolicy| {
+        let queue = policy.queue.unwrap();
+        (queue.backoff_base_ms, queue.backoff_max_ms, queue.strict_order, queue.shared)
+    };
+    assert_eq!(settings(policy_of(node.address(), "sub").await), (3_600_000, 7_200_000, true, false));
 
     let id = append(&mut client, shard, "x").await;
     let mut worker = Worker::attach(&client, "sub").await.unwrap();
     assert_eq!(worker.keys.get(STRICT_ORDER).unwrap(), "true");
     assert_eq!(worker.keys.get(HAS_DEAD_LETTER_STREAM).unwrap(), "0");
     worker.expect(&["x"], 1).await;
-    assert_eq!(
-        table(&mut client, "server sub queue sub --backoff-base-ms 0").await,
-        [["sub", "0", "0", "true", "false"]]
-    );
+    let change = AlterSubscriptionRequest { backoff_base_ms: Some(0), ..alteration("sub") };
+    assert_eq!(settings(manage(node.address(), change).await.unwrap().policy.unwrap()), (0, 0, true, false));
     worker.report(Directive::Nack(None), id, "").await;
     worker.expect(&["x"], 2).await;
 }

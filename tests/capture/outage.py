@@ -21,7 +21,7 @@ def rows_or_refusal(session: psycopg.Connection[Any], sql: str = SELECT) -> Any:
 
 
 def check() -> None:
-    """Only a read with the edition continues, and only for a source that retries within the bound."""
+    """A read continues only for a source that retries within the bound."""
     port = server.free_port()
     url = f"postgresql://tester@127.0.0.1:{port}/postgres"
     with database.started("fsync=off") as source, server.started("--postgres-port", str(port)) as node:
@@ -30,15 +30,15 @@ def check() -> None:
         selection = options(table_pattern="*", purpose="copy")
         node.execute(f"CREATE SOURCE CONNECTOR shop FROM postgresql WITH ({login}, {selection})")
         node.execute("CREATE TABLES FROM CONNECTOR shop")
-        plain = psycopg.connect(url, autocommit=True)
-        lenient = psycopg.connect(url, autocommit=True, options="-c hstream.edition=2028")
-        plain.execute("CREATE VIEW stock AS SELECT sum(units) AS total FROM items")
-        plain.execute("CREATE TABLE totals (total int PRIMARY KEY)")
-        server.poll("the snapshot", lambda: rows_or_refusal(plain) == [(5,)] or None)
+        exact = psycopg.connect(url, autocommit=True, options="-c hstream.max_source_outage=0")
+        lenient = psycopg.connect(url, autocommit=True)
+        exact.execute("CREATE VIEW stock AS SELECT sum(units) AS total FROM items")
+        exact.execute("CREATE TABLE totals (total int PRIMARY KEY)")
+        server.poll("the snapshot", lambda: rows_or_refusal(exact) == [(5,)] or None)
 
         def has_result(expected: Any) -> bool | None:
             assert rows_or_refusal(lenient) in ([(5,)], [(6,)])
-            return rows_or_refusal(plain) == expected or None
+            return rows_or_refusal(exact) == expected or None
 
         source.crash()
         server.poll("the outage", lambda: has_result("refused"))

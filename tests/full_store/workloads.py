@@ -156,7 +156,7 @@ class Table(Workload):
         before = self._count()
         self.node.note(f"{sql}, with {before} of {len(self.expected)} rows")
         with ThreadPoolExecutor(1) as pool:
-            outcome = pool.submit(self.node.request, "/v1/sql", {"sql": sql, "wait": True})
+            outcome = pool.submit(self.node.execute, sql)
             while True:
                 is_last, count = outcome.done(), self._count()
                 assert count >= before or count == len(kept), f"{sql} is half applied: {count} of {before} rows"

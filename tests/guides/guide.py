@@ -11,8 +11,6 @@ from pages import Block, blocks
 
 LANGUAGES = ("python", "js", "rust", "erlang")
 SKELETON_MARK = "Your code goes here"
-#: The edition that the reference describes.
-EDITION = "2028"
 
 _RUNNABLE = (*LANGUAGES, "sh", "sql")
 _OTHER_SPELLINGS = ("bash", "shell", "console", "py", "javascript", "mjs", "ts", "typescript", "rs", "erl", "elixir")
@@ -57,7 +55,6 @@ class Guide:
     needs: set[str] = field(default_factory=set)
     only: tuple[str, ...] = ()
     #: The command that runs the `sql` blocks.
-    sql_shell: str = "hstream sql"
     #: Breaches of the conventions, each with its line. A guide that has any is not run.
     faults: list[tuple[int, str]] = field(default_factory=list)
 
@@ -138,8 +135,6 @@ def _take_comment(guide: Guide, comment: Comment, marks: set[str]) -> None:
 def parse(root: Path, page: str) -> Guide:
     text = (root / page).read_text(encoding="utf-8")
     guide = Guide(page)
-    if shell := re.search(r"hstream --edition \d+ sql(?=`)", text):
-        guide.sql_shell = shell[0]
     marks: set[str] = set()
     # The step that a `text` block would belong to.
     printing: Step | None = None

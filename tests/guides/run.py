@@ -10,7 +10,7 @@ from typing import Callable
 
 import programs
 from expectation import difference, is_table, matches
-from guide import EDITION, Guide, Step
+from guide import Guide, Step
 from ports import Ports
 from process import DEADLINE_SECONDS, Process, wait_until
 from rust import Compiled
@@ -52,8 +52,6 @@ class Run:
     def follow(self, scratch: Path, compiled: dict[str, Compiled]) -> None:
         self._compiled = compiled
         with closing(self.ports), Workspace(scratch / self.name, self.ports, self.language) as self._workspace:
-            if self.guide.is_reference:
-                self._workspace.environment["HSTREAM_EDITION"] = EDITION
             if "postgresql" in self.guide.needs:
                 self._workspace.start_postgresql()
             if "PyPI" in self.guide.needs:
@@ -89,7 +87,7 @@ class Run:
         if step.kind == "sh":
             return self._workspace.start_shell(text, terminal=terminal)
         if step.kind == "sql":
-            return self._workspace.start([*self.guide.sql_shell.split(), f"--execute={text}"], terminal=terminal)
+            return self._workspace.start(["hstream", "sql", f"--execute={text}"], terminal=terminal)
         name = f"{self.name}_{step.line}"
         if self.language != "rust":
             command = programs.command(self.language, self.sources()[name], self._workspace.folder)

@@ -126,22 +126,10 @@ class ZoneOfTheClient(Comparison):
                 warnings.clear()
         return found
 
-    def is_reported(self, node: Endpoint) -> bool:
-        assert node.server
-        return "time_zone_ignored" in str(node.server.request("/v1/findings"))
-
-    def test_the_edition_applies_it(self) -> None:
-        with started("--edition", "2027") as node:
-            node.execute(self.TABLE)
-            self.assertEqual(self.write(node, "at"), [(13, 0)] * 4)
-            self.assertFalse(self.is_reported(node))
-
-    def test_otherwise_only_a_shifted_time_is_reported(self) -> None:
+    def test_it_applies_to_instants_without_an_offset_until_the_session_sets_another(self) -> None:
         with started() as node:
             node.execute(self.TABLE)
+            self.assertEqual(self.write(node, "at"), [(13, 0)] * 4)
             self.assertEqual(self.write(node, "wall"), [(9, 0)] * 4)
             self.assertEqual(self.write(node, "at", "-04:00"), [(13, 0)] * 4)
             self.assertEqual(self.write(node, "at", first="SET TIME ZONE 'UTC'"), [(9, 0)] * 4)
-            self.assertFalse(self.is_reported(node))
-            self.assertEqual(self.write(node, "at"), [(9, 1)] * 4)
-            self.assertTrue(self.is_reported(node))

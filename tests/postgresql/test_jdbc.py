@@ -8,7 +8,7 @@ import subprocess
 import unittest
 from pathlib import Path
 
-from harness import Comparison, Endpoint, started, theirs
+from harness import Comparison, Endpoint
 
 VERSION = "42.7.7"
 PROGRAM = Path(__file__).resolve().with_name("Jdbc.java")
@@ -30,9 +30,7 @@ class Jdbc(Comparison):
             subprocess.run(["mvn", "-q", "dependency:copy", artifact, f"-DoutputDirectory={DRIVER.parent}"], check=True)
 
     def test_everyday_calls(self) -> None:
-        # Our session stays in UTC, yet the values must be equal.
         self.same(lambda at: run(at, "Asia/Kolkata"))
 
     def test_local_times(self) -> None:
-        with started("--postgres-client-time-zone") as node:
-            self.assertEqual(*(run(at, "America/New_York", "local") for at in (theirs(), node)))
+        self.same(lambda at: run(at, "America/New_York", "local"))

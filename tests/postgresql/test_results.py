@@ -114,15 +114,14 @@ class Results(unittest.TestCase):
         self.run_sql("CREATE STREAM past_out AS SELECT n FROM past_top")
         self.refused(f"{replace} max(a) AS n FROM past", "2BP01", "CASCADE")
 
-    def test_a_session_can_check_the_readers_of_a_view_first(self) -> None:
+    def test_a_replacement_checks_the_readers_of_a_view_first(self) -> None:
         self.run_sql("""
             CREATE TABLE low_in (k INT PRIMARY KEY, v INT); INSERT INTO low_in VALUES (1, 2);
-            CREATE VIEW low AS SELECT k, v FROM low_in; CREATE VIEW low_sum AS SELECT sum(v) AS s FROM low;
-            SET hstream.online = true
+            CREATE VIEW low AS SELECT k, v FROM low_in; CREATE VIEW low_sum AS SELECT sum(v) AS s FROM low
         """)
         self.refused("CREATE OR REPLACE VIEW low AS SELECT k FROM low_in", "2BP01", "view low_sum")
         self.assertEqual([(1, 2)], self.run_sql("SELECT * FROM low"))
-        self.run_sql("RESET ALL; CREATE STREAM low_out AS SELECT v FROM low")
+        self.run_sql("SET hstream.online = off; CREATE STREAM low_out AS SELECT v FROM low")
         self.assertEqual([("off",)], self.run_sql("SELECT setting FROM pg_settings WHERE name = 'hstream.online'"))
         self.run_sql("CREATE OR REPLACE VIEW low AS SELECT k, v + 1 AS v FROM low_in WITH (CASCADE = TRUE)")
         self.assertEqual([(3,)], self.run_sql("SELECT s FROM low_sum"))

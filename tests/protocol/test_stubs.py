@@ -123,7 +123,7 @@ class Stubs(unittest.TestCase):
 
     def test_execute_returns_an_outcome(self) -> None:
         self.stub.Execute(execute_pb2.ExecuteRequest(sql="CREATE TABLE t (n INT PRIMARY KEY)"))
-        request = execute_pb2.ExecuteRequest(sql="INSERT INTO t VALUES (1), ($1)", parameters="[9]", wait=True)
+        request = execute_pb2.ExecuteRequest(sql="INSERT INTO t VALUES (1), ($1)", parameters="[9]")
         self.assertEqual(self.stub.Execute(request).row_count, 2)
         deleted = self.stub.Execute(execute_pb2.ExecuteRequest(sql="DELETE FROM t WHERE n > 1 RETURNING n"))
         self.assertEqual((list(deleted.columns), [integer(row) for row in deleted.rows]), (["n"], [9]))

@@ -16,10 +16,7 @@ from server import Server, free_port, started
 
 FOLDER = Path(__file__).parent / "answers"
 #: The first mode is recorded in full, and the others where they differ from it.
-MODES = ("dialect 2", "dialect 1", "strict", "edition", "port")
-#: This mode is recorded where it differs from "edition", which is that of 2027.
-NEWEST_EDITION = "edition 2028"
-YEARS = {"edition": "2027", NEWEST_EDITION: "2028"}
+MODES = ("default", "dialect 1", "strict", "port")
 #: A file with this first line does not run in dialect 1.
 NEEDS_DIALECT_2 = "-- Needs dialect 2."
 #: Other statements return ids and times, which change with each run.
@@ -51,8 +48,7 @@ def row_line(row: dict[str, Any]) -> str:
 
 def ask_over_rest(server: Server, mode: str, sql: str) -> Answer:
     body = {"sql": sql, "strict": True} if mode == "strict" else {"sql": sql}
-    headers = {"x-hstream-edition": YEARS[mode]} if mode in YEARS else {}
-    with server.exchange("POST", "/v1/sql", body, headers) as response:
+    with server.exchange("POST", "/v1/sql", body) as response:
         content = json.load(response)
         warnings = [warning["message"] for warning in json.loads(response.getheader("hstream-warnings", "[]"))]
     if isinstance(content, dict):
@@ -131,8 +127,7 @@ def recorded(step: str, modes: list[str], answers: list[Answer]) -> Iterator[str
     yield from (f"    {line}" for line in first)
     modes_by_answer: dict[tuple[str, ...], list[str]] = {}
     for mode, answer in zip(modes[1:], others):
-        base = answers[modes.index("edition")] if mode == NEWEST_EDITION else first
-        if answer != base:
+        if answer != first:
             modes_by_answer.setdefault(tuple(answer), []).append(mode)
     for lines, differing in modes_by_answer.items():
         yield f"  in {', '.join(differing)}:"
@@ -142,7 +137,7 @@ def recorded(step: str, modes: list[str], answers: list[Answer]) -> Iterator[str
 def check(file: Path) -> str | None:
     expected = file.read_text().splitlines()
     steps = [line for line in expected if not line.startswith(" ")]
-    modes = [mode for mode in (*MODES, NEWEST_EDITION) if mode != "dialect 1" or steps[0] != NEEDS_DIALECT_2]
+    modes = [mode for mode in MODES if mode != "dialect 1" or steps[0] != NEEDS_DIALECT_2]
     answers = [answers_in(mode, steps) for mode in modes]
     found = [line for step, *of_step in zip(steps, *answers) for line in recorded(step, modes, of_step)]
     if os.environ.get("HSTREAM_REWRITE_ANSWERS"):

@@ -194,7 +194,7 @@ def stacked(pair: Pair) -> Iterator[str | None]:
     """The columns of a view and of a result stream keep their types."""
     for kind, name, select, read in STACKED:
         pair.oracle.execute(f"CREATE VIEW {name} AS {select}")
-        pair.server.execute(f"CREATE {kind} {name} AS {select} WITH (START = EARLIEST)")
+        pair.server.execute(f"CREATE {kind} {name} AS {select}")
         count = f"SELECT COUNT(*) AS n FROM {name}"
         poll(f"the rows of {name}", lambda count=count: pair.compare(count) is None or None)
         yield pair.compare(read)

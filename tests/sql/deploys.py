@@ -15,7 +15,7 @@ VIEWS = {"totals": TOTALS, "named": f"SELECT name, s FROM ({TOTALS}) AS x JOIN n
 
 
 class ViewRound:
-    """A view must have the totals of all records of the current stream, unless a statement has warned about it.
+    """A view must have the totals of all records of the current stream, unless `STATE = WARN` has warned about it.
 
     Such a warning needs a trim or a recreated stream, and the status must keep it until the view is right again.
     """
@@ -38,7 +38,7 @@ class ViewRound:
 
     def deploy(self) -> None:
         for name, select in VIEWS.items():
-            self.execute(f"CREATE OR REPLACE VIEW {name} AS {select} WITH (START = EARLIEST)", name)
+            self.execute(f"CREATE OR REPLACE VIEW {name} AS {select} WITH (STATE = WARN)", name)
 
     def append(self) -> None:
         key, value = self.random.choice(KEYS), self.random.randrange(1, 100)
@@ -48,7 +48,7 @@ class ViewRound:
     def replace_names(self) -> None:
         self.prefix += 1
         self.server.execute(f"CREATE OR REPLACE VIEW names AS SELECT k, '{self.prefix}-' || k AS name FROM t")
-        self.execute("REFRESH VIEW names WITH (CASCADE = TRUE)", "named")
+        self.execute("REFRESH VIEW names WITH (CASCADE = TRUE, STATE = WARN)", "named")
 
     def trim(self) -> None:
         self.server.request("/v1/streams/e/trim", {"before": "latest"})
@@ -146,7 +146,8 @@ class TableRound:
 
     def write(self) -> None:
         key = self.random.randrange(3 * EVENTS)
-        self.server.execute(f"INSERT INTO t (id) VALUES ({key}) WITH (WAIT = TRUE)")
+        self.server.execute(f"DELETE FROM t WHERE id = {key}")
+        self.server.execute(f"INSERT INTO t (id) VALUES ({key})")
         self.rows[key] = {"id": key, **{name: default for name, (_, default, _) in self.columns.items()}}
         if self.columns:
             key, name = self.random.choice(list(self.rows)), self.random.choice(list(self.columns))

@@ -74,7 +74,7 @@ def load_tables(server: Server, reference: Reference) -> None:
         server.load(path.stem, rows)
         reference.load(path.stem, rows)
     for view in re.findall(r"^(CREATE VIEW .*);", (tables / "views.sql").read_text(), re.MULTILINE):
-        server.execute(f"{view} WITH (START = EARLIEST)")
+        server.execute(view)
         reference.execute(view)
 
 

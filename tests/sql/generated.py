@@ -73,7 +73,7 @@ class Round:
         view = f"{self.table}_view"
         fields = ", ".join(f"last({name}) AS {name}" for name in expressions.FIELDS)
         create = f"CREATE VIEW {view} AS SELECT id, {fields} FROM {self.table} GROUP BY id"
-        self.server.execute(f"{create} WITH (START = EARLIEST)")
+        self.server.execute(create)
         self.reference.execute(create)
         orders = ["", "DESC", "NULLS FIRST", "DESC NULLS LAST"]
         order = f"ORDER BY k0 {self.random.choice(orders)}, k1 {self.random.choice(orders)}"

@@ -34,8 +34,8 @@ class Query:
     @property
     def text(self) -> str:
         options = [f"GRACE = INTERVAL {self.statement.grace_seconds} SECOND"]
-        if self.statement.reads_earlier_rows:
-            options.append("START = EARLIEST")
+        if not self.statement.reads_earlier_rows:
+            options.append("START = LATEST")
         if self.statement.key and not self.is_view:
             options.append(f"CHANGE_COLUMN = {CHANGE_COLUMN}")
         kind = "VIEW" if self.is_view else "STREAM"

@@ -13,9 +13,9 @@ SETUP = [
     "INSERT INTO e VALUES ('2026-01-05 10:00'), ('2026-01-05 10:30'), ('2026-01-05 11:00')",
     "CREATE STREAM s",
     "INSERT INTO s (k, w) VALUES (1, 5), (3, 7)",
-    "CREATE VIEW sums AS SELECT k, SUM(w) AS Total FROM s GROUP BY k WITH (START = EARLIEST)",
-    "CREATE VIEW tops AS SELECT k AS line, MAX(w) AS top FROM s GROUP BY k WITH (START = EARLIEST)",
-    "CREATE VIEW counts AS SELECT k, COUNT(*) AS Num FROM d GROUP BY k WITH (START = EARLIEST)",
+    "CREATE VIEW sums AS SELECT k, SUM(w) AS Total FROM s GROUP BY k",
+    "CREATE VIEW tops AS SELECT k AS line, MAX(w) AS top FROM s GROUP BY k",
+    "CREATE VIEW counts AS SELECT k, COUNT(*) AS Num FROM d GROUP BY k",
 ]
 
 #: The fields of each row must have this order too.

@@ -141,12 +141,10 @@ class Server:
         subprocess.run(arguments, check=True, stdout=subprocess.DEVNULL)
 
     @contextmanager
-    def exchange(
-        self, method: str, path: str, body: Any = None, headers: dict[str, str] | None = None
-    ) -> Iterator[http.client.HTTPResponse]:
+    def exchange(self, method: str, path: str, body: Any = None) -> Iterator[http.client.HTTPResponse]:
         """Sends a request, and yields its response whatever the status is."""
         with closing(http.client.HTTPConnection("127.0.0.1", self._port, timeout=TIMEOUT_SECONDS)) as connection:
-            connection.request(method, path, None if body is None else json.dumps(body), headers or {})
+            connection.request(method, path, None if body is None else json.dumps(body))
             yield connection.getresponse()
 
     @contextmanager
@@ -207,7 +205,7 @@ class Server:
     def through_view(self, select: str) -> Answer:
         """Creates a view from a SELECT over loaded streams, and reads it."""
         name = next(self._names)
-        self.execute(f"CREATE VIEW {name} AS {select} WITH (START = EARLIEST)")
+        self.execute(f"CREATE VIEW {name} AS {select}")
         rows = self.execute(f"SELECT * FROM {name}")
         _, failures = self._await_result(name)
         self.execute(f"DROP VIEW {name}")
@@ -216,7 +214,7 @@ class Server:
     def through_stream(self, select: str) -> Answer:
         """Creates a result stream from a SELECT over loaded streams, and reads it."""
         name = next(self._names)
-        self.execute(f"CREATE STREAM {name} AS {select} WITH (START = EARLIEST)")
+        self.execute(f"CREATE STREAM {name} AS {select}")
         columns, failures = self._await_result(name)
         self.execute(f"TERMINATE QUERY {name}")
         rows = self.rows(name)

@@ -69,10 +69,10 @@ def change(draw: random.Random) -> str:
     first, group, value = draw.randrange(IDS), draw.randrange(GROUPS), draw.randrange(VALUES)
     rows = ", ".join(f"({key}, {draw.randrange(GROUPS)}, {draw.randrange(VALUES)})" for key in range(first, first + 9))
     weighted = {
-        f"INSERT INTO items (id, g, v) VALUES {rows}": 3,
+        f"INSERT INTO items (id, g, v) VALUES {rows} ON CONFLICT (id) DO UPDATE SET g = EXCLUDED.g, v = EXCLUDED.v": 3,
         f"DELETE FROM items WHERE id BETWEEN {first} AND {first + 4}": 4,
         f"UPDATE items SET v = (v + 17) % {VALUES}, g = {group} WHERE v = {value}": 2,
-        f"INSERT INTO kinds VALUES ({group}, {value})": 2,
+        f"INSERT INTO kinds VALUES ({group}, {value}) ON CONFLICT (g) DO UPDATE SET w = EXCLUDED.w": 2,
         f"DELETE FROM kinds WHERE g = {group}": 0.5,
     }
     return draw.choices(list(weighted), list(weighted.values()))[0]

@@ -53,14 +53,14 @@ def comparisons(pair: Pair) -> Iterator[str | None]:
         yield f"{select}\n      PostgreSQL accepts it" if pair.is_valid(select) else None
         yield refusal(pair.server, select + STRICT, message)
     for select, _ in statements.FAILING:
-        pair.server.read(select)
+        pair.server.read(select + " WITH (STRICT = FALSE)")
 
     cases = [(select, STRICT) for select in statements.UNDECLARED_GROUPED + statements.SERIES]
     cases += [(select, "") for select in statements.GRAMMAR]
     for number, (select, option) in enumerate(cases):
         yield pair.compare(select, ours=select + option)
         try:
-            pair.server.execute(f"CREATE VIEW public.v{number} AS {select} WITH (START = EARLIEST){option}")
+            pair.server.execute(f"CREATE VIEW public.v{number} AS {select}{option}")
         except Refused as error:
             yield f"{select}\n      refused as a view: {error}"
     for sql in CHANGES:

@@ -37,7 +37,7 @@ def a_bad_record_fails_every_select_list(server: Server) -> None:
     expect(server, "SELECT COUNT(*) FROM typed", [2])
     for select in ["SELECT COUNT(*) FROM typed", "SELECT a.id FROM typed a LEFT JOIN typed b USING (id)"]:
         refuse(server, select + STRICT, "column units")
-    options = "STRICT = TRUE, START = EARLIEST, DEAD_LETTER_STREAM = public.bad"
+    options = "STRICT = TRUE, DEAD_LETTER_STREAM = public.bad"
     run(server, f"CREATE VIEW fitting AS SELECT COUNT(*) AS n FROM typed WITH ({options})")
     expect(server, "SELECT n FROM fitting", [1])
     run(server, "CREATE VIEW inverse AS SELECT 1 AS one, 1 / COUNT(*) AS q FROM typed" + STRICT)
@@ -63,7 +63,7 @@ def a_query_stops_until_its_errors_are_skipped_or_corrected(server: Server) -> N
 def a_view_over_tables_recovers_with_its_row(server: Server) -> None:
     run(server, "CREATE TABLE ratios (id INT PRIMARY KEY, n INT)" + STRICT, "INSERT INTO ratios VALUES (1, 2), (2, 0)")
     refuse(server, "INSERT INTO public.ratios VALUES (1, 3)", "duplicate key")
-    run(server, "CREATE VIEW total AS SELECT SUM(8 / n) AS s FROM ratios" + STRICT)
+    run(server, "CREATE VIEW total AS SELECT SUM(8 / n) AS s FROM ratios")
     refuse(server, "SELECT s FROM total", "division by zero")
     server.kill()
     server.start()
@@ -83,28 +83,30 @@ def released_spellings_keep_their_meaning(server: Server) -> None:
 
 def a_replacement_refuses_to_lose_state_or_rebuilds(server: Server) -> None:
     create = "CREATE OR REPLACE {} AS SELECT COUNT(*) AS n{} FROM events"
-    run(server, "CREATE STREAM events", create.format("VIEW counts", ""), create.format("STREAM counted", ""))
+    run(server, "CREATE STREAM events", create.format("STREAM counted", ""))
+    run(server, create.format("VIEW counts", "") + " WITH (START = LATEST)")
     run(server, "INSERT INTO events (v) VALUES (3), (4)")
     expect(server, "SELECT * FROM counts", [2])
     refuse(server, create.format("VIEW counts", ", SUM(v)") + " WITH (STATE = KEEP)", "was not replaced")
-    refuse(server, create.format("STREAM counted", ", SUM(v)") + " WITH (STATE = REBUILD)", "a second time")
+    refuse(server, create.format("STREAM counted", ", SUM(v)"), "a second time")
     expect(server, "SELECT * FROM counts", [2])
-    assert run(server, create.format("VIEW counts", ", SUM(v)") + " WITH (STATE = REBUILD)") == ""
+    assert run(server, create.format("VIEW counts", ", SUM(v)")) == ""
     expect(server, "SELECT * FROM counts", [2, 7])
 
 
 def one_statement_updates_all_readers(server: Server) -> None:
     base = "CREATE OR REPLACE VIEW base AS SELECT {} FROM items WITH (CASCADE = TRUE)"
     run(server, "CREATE TABLE items (id INT PRIMARY KEY)", "INSERT INTO items VALUES (1)", "CREATE STREAM copied")
-    run(server, base.format("*"), "CREATE VIEW middle AS SELECT * FROM base" + STRICT)
+    run(server, base.format("*"), "CREATE VIEW middle AS SELECT * FROM base")
     run(server, "CREATE VIEW above AS SELECT m.* FROM middle m JOIN base USING (id)")
     assert run(server, "ALTER TABLE public.items ADD COLUMN n INT DEFAULT 4 WITH (CASCADE = TRUE)") == ""
     expect(server, "SELECT * FROM above", [1, 4])
     run(server, "INSERT INTO copied SELECT n FROM above", base.format("id, n + 1 AS n"))
     poll("the new row", lambda: {"n": 5} in server.rows("copied") or None)
     assert STRICT in str(server.execute("SHOW CREATE VIEW middle"))
-    refuse(server, base.format("id"), "query copied and the readers after it keep")
-    assert "is stopped" in run(server, "PAUSE QUERY copied", "REFRESH VIEW base WITH (CASCADE = TRUE)")
+    refuse(server, base.format("id"), "nothing was changed, because query copied cannot take")
+    refuse(server, base.format("id") + " WITH (ONLINE = FALSE)", "query copied and the readers after it keep")
+    assert "is stopped" in run(server, "PAUSE QUERY copied", "REFRESH VIEW base WITH (CASCADE = TRUE, ONLINE = FALSE)")
 
 
 CASES = [

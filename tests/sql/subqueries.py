@@ -106,7 +106,7 @@ def views(oracle: Postgres, tables: dict[str, list[Row]], rng: random.Random) ->
                     upsert = insert(table, [random_row(rng, table, key) for key in keys[:4]])
                     oracle.execute(delete)
                     oracle.execute(upsert)
-                    server.execute(upsert)
+                    server.execute(f"{upsert} WITH (STRICT = FALSE)")
                     server.execute(f"DELETE FROM {table} WHERE id IN ({keys[4]}, {keys[5]})")
                 if round_number == 0:
                     server.kill()

@@ -237,7 +237,7 @@ def check_reads_during_resume() -> str | None:
             server.execute(f"SELECT * FROM {name}")
         for units in range(RESUMES):
             server.execute("PAUSE QUERY stock")
-            server.execute(f"INSERT INTO stock VALUES (1, {units})")
+            server.execute(f"INSERT INTO stock VALUES (1, {units}){operations.NO_WAIT}")
             has_read = threading.Event()
             reads = [pool.submit(first_without_warning, select, has_read) for select in selects]
             has_read.wait(TIMEOUT_SECONDS)

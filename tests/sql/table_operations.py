@@ -12,6 +12,7 @@ from server import Row
 TABLE = "CREATE TABLE stock (id INT PRIMARY KEY, units INT NOT NULL) WITH (SHARDS = 4)"
 KEYS = range(8)
 #: The result of a statement that the rows make fail.
+NO_WAIT = " WITH (WAIT = FALSE)"
 FAILED = "failed"
 FAILURES = ("division by zero", "duplicate key")
 
@@ -108,9 +109,9 @@ def append(draw: random.Random) -> Append:
 
 
 def generate(draw: random.Random) -> Statement | Append:
-    (a, b), n, wait = draw.sample(KEYS, 2), draw.randrange(1, 50), "WITH (WAIT = TRUE)"
+    (a, b), n = draw.sample(KEYS, 2), draw.randrange(1, 50)
     insert = f"INSERT INTO stock (id, units) VALUES ({a}, {n})"
-    transfer = f"UPDATE stock SET units = units + CASE id WHEN {a} THEN -{n} ELSE {n} END WHERE id IN ({a}, {b}) {wait}"
+    transfer = f"UPDATE stock SET units = units + CASE id WHEN {a} THEN -{n} ELSE {n} END WHERE id IN ({a}, {b})"
     take = f"UPDATE stock SET units = units - 9 WHERE id = {a} AND units > 8 RETURNING id, units"
     divide = "UPDATE stock SET units = units + 6 / (units % 7) WHERE units > 0"
     raise_least = f"UPDATE stock SET units = units + {n} WHERE units = (SELECT MIN(units) FROM stock)"
@@ -124,13 +125,13 @@ def generate(draw: random.Random) -> Statement | Append:
         (2, Statement(take, _update(lambda k, units: k == a and units > 8, lambda _, units: units - 9, True))),
         (1, Statement(divide, _update(lambda _, units: units > 0, lambda _, units: units + 6 // (units % 7)))),
         (1, Statement(raise_least, raises_least)),
-        (1, Statement(f"{insert}, ({b}, 7) {wait}", _insert({a: n, b: 7}))),
-        (1, Statement(f"{insert}, ({b}, 7) WITH (STRICT = TRUE)", _insert({a: n, b: 7}, is_strict=True))),
+        (1, Statement(f"{insert}, ({b}, 7) WITH (STRICT = FALSE)", _insert({a: n, b: 7}))),
+        (1, Statement(f"{insert}, ({b}, 7)", _insert({a: n, b: 7}, is_strict=True))),
         (1, Statement(f"DELETE FROM stock WHERE units > {n + 30}", _delete(lambda _, units: units > n + 30))),
         (0.3, Statement("TRUNCATE stock", _delete(lambda *_: True))),
-        (1, Statement(insert, _insert({a: n}), has_outcome=False)),
-        (2, Statement(add, _update(lambda k, _: k == a, lambda _, units: units + n), has_outcome=False)),
-        (1, Statement(f"DELETE FROM stock WHERE id = {a}", _delete(lambda k, _: k == a), has_outcome=False)),
+        (1, Statement(insert + NO_WAIT, _insert({a: n}), has_outcome=False)),
+        (2, Statement(add + NO_WAIT, _update(lambda k, _: k == a, lambda _, units: units + n), has_outcome=False)),
+        (1, Statement(f"DELETE FROM stock WHERE id = {a}{NO_WAIT}", _delete(lambda k, _: k == a), has_outcome=False)),
         (2, append(draw)),
         (3, read(*draw.choice(list(VIEWS.values())))),
         (5, read_view(draw.choice(list(VIEWS)))),

@@ -67,8 +67,8 @@ def comparable(rows: list[Row]) -> list[Any]:
 def compare(server: Server, oracle: Postgres, draw: random.Random) -> str | None:
     statement, returning = generate(draw), draw.choice(["", "", " RETURNING *", " RETURNING id, cents % 7 AS rest"])
     # Outside the strict mode, INSERT is an upsert.
-    option = "STRICT" if statement.startswith("INSERT") else draw.choice(["STRICT", "WAIT"])
-    sql = f"{statement}{returning} WITH ({option} = TRUE)"
+    is_strict = statement.startswith("INSERT") or draw.choice([True, False])
+    sql = statement + returning + ("" if is_strict else " WITH (STRICT = FALSE)")
     ours: Any
     theirs: Any
     try:

@@ -33,7 +33,7 @@ def steps(server: Server) -> Iterator[tuple[int, Any, Any]]:
     with server.push("SELECT * FROM info EMIT CHANGES;") as products, server.push(grouped) as maxima:
         add_product("Tea", "Drinks")
         yield 3, {"product": "Tea", "category": "Drinks"}, next(products)
-        for length in (5, 90):
+        for length in (5, 9):
             add_visit("Tea", "Ann", length)
             yield 3, {"product": "Tea", "max_len": length}, next(maxima)
 
@@ -41,8 +41,8 @@ def steps(server: Server) -> Iterator[tuple[int, Any, Any]]:
         "CREATE VIEW result AS SELECT info.category, MAX(visit.length) as max_length "
         "FROM info JOIN visit ON info.product = visit.product WITHIN (INTERVAL '1' HOUR) GROUP BY info.category;"
     )
-    # The view does not see the earlier records.
-    yield 4, [], longest_visits()
+    # The view includes the earlier records, which the upstream server skips.
+    yield 4, [("Drinks", 9)], longest_visits()
     for product, category in (("Tea", "Drinks"), ("Juice", "Drinks"), ("Rye", "Bread"), ("Bagel", "Bread")):
         add_product(product, category)
     for visit in (("Tea", "Ann", 5), ("Tea", "Ben", 15), ("Rye", "Ben", 30)):

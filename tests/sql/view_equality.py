@@ -18,7 +18,8 @@ LAST_CHANGE_SECONDS = 2.1
 
 #: Every aggregate whose result does not depend on the order of the rows.
 AGGREGATES = """COUNT(*); COUNT_IF(v > 3); APPROX_COUNT_DISTINCT(v); SUM(v); AVG(v); MIN(at); MAX(v); TOPK(v, 2);
-    TOPKDISTINCT(v, 2); MIN_BY(v, id); MAX_BY(v, id); VAR_SAMP(v); VAR_POP(v); STDDEV_SAMP(v); STDDEV_POP(v);
+    TOPKDISTINCT(v, 2); MIN_BY(v, id); MAX_BY(v, id);
+    VAR_SAMP(v::FLOAT8); VAR_POP(v::FLOAT8); STDDEV_SAMP(v::FLOAT8); STDDEV_POP(v::FLOAT8);
     CORR(v, id); COVAR_SAMP(v, id); COVAR_POP(v, id); REGR_SLOPE(v, id); REGR_INTERCEPT(v, id); BOOL_AND(v > 1);
     BOOL_OR(v > 7); BIT_AND(v); BIT_OR(v); BIT_XOR(v); MEDIAN(v); PERCENTILE_CONT(v, 0.25); PERCENTILE_DISC(v, 0.25);
     APPROX_PERCENTILE(v, 0.5); MODE(v); ARRAY_AGG(v ORDER BY id); JSON_OBJECT_AGG(CAST(id AS TEXT), v);
@@ -64,7 +65,7 @@ class Round:
         self.created += 1
         name = f"view_{self.created}"
         try:
-            answer = self.server.execute(f"CREATE VIEW {name} AS {select} WITH (START = EARLIEST)")
+            answer = self.server.execute(f"CREATE VIEW {name} AS {select}")
         except Refused as error:
             if not has_stream or not any(reason in str(error) for reason in REFUSALS):
                 self.problems.append(f"{select}\n      is refused: {error}")
@@ -97,7 +98,7 @@ class Round:
             table, key = self.random.choice(TABLES), self.random.randrange(10)
             rows = ", ".join(f"({key}, {self.values()})" for key in self.random.sample(range(10), 3))
             statements = [
-                f"INSERT INTO {table} VALUES {rows}",
+                f"INSERT INTO {table} VALUES {rows} WITH (STRICT = FALSE)",
                 f"INSERT INTO {self.random.choice('su')} (k, v, at) VALUES ({self.values()}), ({self.values()})",
                 f"UPDATE {table} SET {self.random.choice('kv')} = {self.random.randrange(4)} WHERE id = {key}",
                 f"DELETE FROM {table} WHERE id = {key}",
@@ -172,7 +173,7 @@ def check_expiry_without_reads(server: Server) -> str | None:
 def check_current_failures(server: Server) -> str | None:
     """A read warns of a failed expression only while the row exists."""
     server.execute("CREATE TABLE shares (id INT PRIMARY KEY, parts INT)")
-    server.execute("CREATE VIEW share_total AS SELECT SUM(60 / parts) AS total FROM shares")
+    server.execute("CREATE VIEW share_total AS SELECT SUM(60 / parts) AS total FROM shares WITH (STRICT = FALSE)")
     warnings = []
     for change in ["INSERT INTO shares VALUES (1, 0), (2, 3)", "DELETE FROM shares WHERE id = 1"]:
         server.execute(change)

@@ -34,7 +34,7 @@ EVENTS = [
     "kill_during_cascade",
     "kill_during_withdrawal",
 ]
-CASCADE, ONLINE = "CASCADE = TRUE", "ONLINE = TRUE"
+CASCADE, OFFLINE = "CASCADE = TRUE", "ONLINE = FALSE"
 #: The pause between two reads.
 PAUSE_SECONDS = 0.05
 
@@ -166,12 +166,12 @@ class Stacks:
         self.execute("RESUME QUERY latest")
 
     def replace_view(self) -> None:
-        self.replace(self.random.choice(["base", "sums", "weighted", "recent"]), CASCADE)
+        self.replace(self.random.choice(["base", "sums", "weighted", "recent"]), CASCADE, OFFLINE)
 
     def replace_online(self) -> None:
         """No read of the stack may fail meanwhile."""
         with ThreadPoolExecutor(1) as pool:
-            replacement = pool.submit(self.replace, "base", CASCADE, ONLINE)
+            replacement = pool.submit(self.replace, "base", CASCADE)
             while not replacement.done():
                 for name in ("base", "diamond", "leaders"):
                     self.nodes[0].read(f"SELECT COUNT(*) FROM {name}")
@@ -188,7 +188,7 @@ class Stacks:
     def refuse_replacement(self) -> None:
         """The readers need the column that this version lacks, so nothing may change."""
         with suppress(Refused):
-            self.execute(definitions.create("base", "SELECT id, g FROM items", CASCADE, ONLINE))
+            self.execute(definitions.create("base", "SELECT id, g FROM items", CASCADE))
             raise Violation("a view has lost a column that its readers use")
 
     def alter(self) -> None:

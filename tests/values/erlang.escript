@@ -72,7 +72,7 @@ step("relay", Client, Codec, Cases) ->
         append(Typed, #{n => N, route => Route(<<"codec">>), Field => Value}),
         append(Plain, #{n => N, route => Route(<<"plain">>), Field => untyped(Field, Value)}),
         Insert = io_lib:format("INSERT INTO relayed (n, route, ~s) VALUES ($1, $2, $3)", [Field]),
-        {ok, [_]} = hstreamdb:execute_query(Client, Insert, #{params => [N, Route(<<"insert">>), untyped(Field, Value)]})
+        {ok, _} = hstreamdb:execute(Client, Insert, [N, Route(<<"insert">>), untyped(Field, Value)])
     end,
     lists:foreach(Relay, records(Reader)),
     maps:foreach(fun(N, {Field, Value}) -> find(Client, N, Field, untyped(Field, Value)) end, Cases).
@@ -91,12 +91,10 @@ records(Reader) ->
 
 find(Client, N, Field, Value) ->
     Select = io_lib:format("SELECT ~s AS v FROM written WHERE n = ~b AND route = 'python'", [Field, N]),
-    {ok, [#{<<"v">> := Native}]} = hstreamdb:select_all(Client, Select, [], #{native => true}),
-    {ok, [#{<<"v">> := Plain}]} = hstreamdb:select_all(Client, Select),
-    {ok, [#{<<"SELECTVIEW">> := #{<<"v">> := Labelled}}]} = hstreamdb:execute_query(Client, Select),
+    {ok, #{rows := [#{<<"v">> := Returned}]}} = hstreamdb:execute(Client, Select),
     Found = fun(From, Parameter) ->
-        {ok, Rows} = hstreamdb:select_all(Client, io_lib:format("SELECT n FROM ~s AND ~s = $1", [From, Field]), [Parameter]),
+        {ok, #{rows := Rows}} = hstreamdb:execute(Client, io_lib:format("SELECT n FROM ~s AND ~s = $1", [From, Field]), [Parameter]),
         {Parameter, [Number || #{<<"n">> := Number} <- Rows]}
     end,
-    [{_, [N]} = Found("written WHERE route = 'python'", Parameter) || Parameter <- [Value, Native, Plain, Labelled]],
+    [{_, [N]} = Found("written WHERE route = 'python'", Parameter) || Parameter <- [Value, Returned]],
     {_, [N, N, N]} = Found("relayed WHERE route LIKE 'python erlang %'", Value).

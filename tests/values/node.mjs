@@ -52,13 +52,13 @@ async function relay(client) {
       await client.append('relayed', { n, route: `${route} codec`, [field]: value }, { codec })
       await client.append('relayed', { n, route: `${route} plain`, [field]: value })
       const params = [n, `${route} insert`, value]
-      await client.executeQuery(`INSERT INTO relayed (n, route, ${field}) VALUES ($1, $2, $3)`, { params })
+      await client.execute(`INSERT INTO relayed (n, route, ${field}) VALUES ($1, $2, $3)`, params)
     }
   }
   for (const { n, field } of cases) {
     const select = `SELECT ${field} AS v FROM written WHERE n = ${n} AND route = 'python'`
-    const [[native], [plain]] = [await rows(select, [], { native: true }), await rows(select)]
-    for (const parameter of [read.get(n), native.v, plain.v, (await client.executeQuery(select))[0].SELECTVIEW.v]) {
+    const [returned] = await rows(select)
+    for (const parameter of [read.get(n), returned.v]) {
       const found = await rows(`SELECT n FROM written WHERE route = 'python' AND ${field} = $1`, [parameter])
       assert.deepEqual(found, [{ n }], `case ${n} with ${String(parameter)}`)
     }

@@ -14,19 +14,21 @@ def write(client: hstreamdb.sync.SyncClient) -> None:
 
 
 def relay(client: hstreamdb.sync.SyncClient) -> None:
+    stored = {}
     for batch in client.stream_reader("written", until="latest", codec=Sample):
-        for sample in batch.values():
+        for record in batch:
+            sample = record.value()
             field, expected = CASES[sample.n]
+            stored[sample.n] = record.json()[field]
             value, route = getattr(sample, field), sample.route + " python"
             assert (type(value), value) == (type(expected), expected), sample
             client.append("relayed", Sample(sample.n, route + " codec", **{field: value}))
             client.append("relayed", {"n": sample.n, "route": route + " plain", field: value})
             insert = f"INSERT INTO relayed (n, route, {field}) VALUES ($1, $2, $3)"
-            client.execute_query(insert, [sample.n, route + " insert", value])
+            client.execute(insert, [sample.n, route + " insert", value])
     for n, (field, value) in CASES.items():
         select = f"SELECT {field} AS v FROM written WHERE n = {n} AND route = 'python'"
-        returned = [client.select(select, native=native).all()[0]["v"] for native in (True, False)]
-        for parameter in [value, *returned, client.execute_query(select)[0]["SELECTVIEW"]["v"]]:
+        for parameter in [value, client.execute(select)[0]["v"], stored[n]]:
             found = client.select(f"SELECT n FROM written WHERE route = 'python' AND {field} = $1", [parameter]).all()
             assert found == [{"n": n}], (parameter, found)
         select = f"SELECT n FROM relayed WHERE route LIKE 'python python %' AND {field} = $1"

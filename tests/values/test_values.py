@@ -43,7 +43,7 @@ def run(url: str, language: str, step: str) -> None:
 
 def write_sql(client: hstreamdb.sync.SyncClient) -> None:
     for n, case in enumerate(CASES):
-        client.execute_query(f"INSERT INTO written (n, route, a_{case['type']}) VALUES ({n}, 'sql', {case['literal']})")
+        client.execute(f"INSERT INTO written (n, route, a_{case['type']}) VALUES ({n}, 'sql', {case['literal']})")
 
 
 def relay_sql(client: hstreamdb.sync.SyncClient) -> None:
@@ -81,8 +81,8 @@ def check_stored(client: hstreamdb.sync.SyncClient, stream: str, route: str) -> 
         numbers.append(without_optional_label(fields["n"]))
         case = CASES[numbers[-1]]
         field = "a_" + case["type"]
-        # A plain record keeps the forms of earlier releases, such as a string for a JavaScript `Date`.
-        if way != "plain":
+        # Rust's plain record has the forms of `serde_json`, such as a string for a time.
+        if (reader, way) != ("rust", "plain"):
             is_sql = route == "sql" or way == "insert"
             assert (without_optional_label(fields[field]) if is_sql else fields[field]) == case["stored"], fields
         if (reader, way, case["type"]) == ("rust", "plain", "bytes"):

@@ -13,7 +13,7 @@ defmodule Example do
 
     children = [
       {:hstreamdb_connection,
-       name: :db, url: url, options: [edition: 2028, native: :elixir], setup: &prepare/1},
+       name: :db, url: url, options: [native: :elixir], setup: &prepare/1},
       {:hstreamdb_producer, name: :readings, client: :db, stream: "readings", options: typed},
       {:hstreamdb_consumer, client: :db, subscription: "display", module: Example.Display, options: typed}
     ]

@@ -2,7 +2,7 @@
 %%
 %% A new program needs these calls:
 %% <ul>
-%% <li>{@link connect/2} with `edition => 2028', and in Elixir with `native: :elixir'</li>
+%% <li>{@link connect/1}, or in Elixir {@link connect/2} with `native: :elixir'</li>
 %% <li>{@link create_stream/2}, {@link create_subscription/3} and {@link create_queue/2}</li>
 %% <li>{@link append/3}; for many records, {@link producer/2} and {@link append_many/2}</li>
 %% <li>{@link hstreamdb_consumer} and {@link value/1}, to process records</li>
@@ -103,7 +103,7 @@
 %% Queries.
 -export([execute/2, execute/3, execute/4]).
 -export([query/2, query/3, query/4, query_all/2, query_all/3, query_all/4, read_rows/2, query_info/1, close_query/1]).
--export([select/2, select/3, select/4, select_all/2, select_all/3, select_all/4]).
+-export([select/2, select/3, select/4]).
 %% Records.
 -export([value/1, value/2, record_id_to_binary/1, record_to_row/1, record_to_row/2, hrecord_encode/1, hrecord_decode/1]).
 %% The upstream API.
@@ -185,7 +185,7 @@
 %% `undefined', `nil' and `null' mean no key, which equals the empty key.
 -type key() :: text() | nothing().
 -type nothing() :: undefined | nil | null.
-%% A value that a result, an error or an event lacks. It is `nil' with `native => elixir' and `elixir_nil'.
+%% A value that a result, an error or an event lacks. It is `nil' with `native => elixir'.
 -type absent() :: undefined | nil.
 %% Bytes; or a map, which is stored as a structured record that every language can read. For a producer with a
 %% codec, it is a value of that codec.
@@ -195,10 +195,10 @@
     {Key :: key(), Payload :: payload()}
     | {Key :: key(), Payload :: payload(), Attributes :: #{text() => text()} | [{text(), text()}]}
     | received().
-%% Decode the payload with {@link value/1}, or that of a structured record (`hrecord') with {@link hrecord_decode/1}.
+%% Decode the payload with {@link value/1}. A structured record has the kind `hrecord'.
 %% A consumer's records have the server's `delivery_count', which starts at 1 and is absent if the server does not
 %% report it. The argument of `handle_record/2' also has its `consumer' and, with a codec, its `value'.
-%% With `is_last_attempt', a failure makes it a dead letter. `native' and `elixir_nil' are the client's options.
+%% With `is_last_attempt', a failure makes it a dead letter. `native' is the client's option.
 -type received() :: #{
     id := #record_id{},
     key := binary(),
@@ -210,8 +210,7 @@
     is_last_attempt => boolean(),
     consumer => consumer(),
     codec => hstreamdb_codec:t(),
-    native => true | elixir,
-    elixir_nil => true,
+    native => elixir,
     value => term(),
     decoded => term()
 }.
@@ -289,16 +288,15 @@
 %% The generated management calls. The file defines functions, so it must follow all attributes of this module.
 -include("hstreamdb_calls.hrl").
 
-%% @doc Connects without an edition. New programs use {@link connect/2}.
+%% @doc Like {@link connect/2}, with the default options.
 -spec connect(text()) -> {ok, client()} | {error, error()}.
 connect(Url) -> connect(Url, #{}).
 
 %% @doc Connects to `hstream://host:port,host2' (`hstreams://' for TLS).
 %%
-%% `edition => 2028' chooses the defaults for a new program, which include `native => true': times, decimals and large
-%% integers keep their types in rows and appended maps. With `native => elixir', records and rows have `nil' and Elixir's
-%% structs. `elixir_nil => true', which the edition also sets, extends that `nil' to management results, errors and
-%% events. With `lazy_connect => true', the first call connects, and waits for a server that is starting.
+%% Times, decimals and large integers keep their types in rows and appended maps. With `native => elixir', records and rows
+%% have Elixir's structs, and an absent value is `nil', also in management results, errors and events. `native => true', the
+%% default, gives Erlang's terms. With `lazy_connect => true', the first call connects, and waits for a server that is starting.
 %%
 %% Besides the core's options, it takes three funs. `on_event' receives node and connection events.
 %% `token_provider' returns a token or `{Token, ValidSeconds}' whenever one is needed. `name_resolver' returns the
@@ -595,7 +593,7 @@ extend_batch(#{consumer := Consumer, handle := Handle}) -> hstreamdb_absent:in_e
 %% @doc Returns whether the handler that the calling process runs should give up: its consumer has been stopping
 %% for `stop_grace_ms', the lease has lapsed, or a seek has moved the subscription. The handler should then return
 %% `{error, Reason, State}'. No handler option applies to that failure, and the attempt does not count.
-%% On a job queue with edition 2028, a stop cancels it only shortly before its timeout.
+%% On a job queue, a stop by default cancels it only shortly before its timeout.
 %% Outside a handler, it returns `false'.
 -spec is_cancelled() -> boolean().
 is_cancelled() -> hstreamdb_handler:is_cancelled().
@@ -784,8 +782,8 @@ query(Client, Sql, Parameters) -> query(Client, Sql, Parameters, #{}).
 %%
 %% The server binds the parameters, so they need no quoting. Options:
 %% <ul>
-%% <li>`native': if true, rows have {@type native_value()} terms instead of ISO 8601 and Base64 text. With
-%% `elixir', they have `nil', `DateTime', `Date', `Time' and `Decimal'. Default: the client's option.</li>
+%% <li>`native': with `true', rows have {@type native_value()} terms. With `elixir', they have `nil', `DateTime', `Date',
+%% `Time' and `Decimal'. Default: the client's option.</li>
 %% <li>`codec': decodes each row; see {@link hstreamdb_codec}. An invalid row fails the read that has it.</li>
 %% <li>`timeout_ms': limits the call. It does not apply to {@link read_rows/2}.</li>
 %% <li>`on_warning': a fun that the reading process calls once for each {@type query_warning()}. Default: log it.</li>
@@ -831,19 +829,6 @@ select(Client, Sql, Parameters) -> select(Client, Sql, Parameters, #{}).
 -spec select(client(), text(), parameters(), options()) -> {ok, rows()} | {error, error()}.
 select(Client, Sql, Parameters, Options) -> hstreamdb_query:start(select, Client, Sql, Parameters, Options).
 
-%% @equiv select_all(Client, Sql, [], #{})
--spec select_all(client(), text()) -> {ok, [row()]} | {error, error()}.
-select_all(Client, Sql) -> select_all(Client, Sql, []).
-
-%% @equiv select_all(Client, Sql, Parameters, #{})
--spec select_all(client(), text(), parameters()) -> {ok, [row() | term()]} | {error, error()}.
-select_all(Client, Sql, Parameters) -> select_all(Client, Sql, Parameters, #{}).
-
-%% @doc Runs a `SELECT' over stored data and returns all rows. New programs use {@link execute/4}. The arguments
-%% and errors are those of {@link select/4}.
--spec select_all(client(), text(), parameters(), options()) -> {ok, [row() | term()]} | {error, error()}.
-select_all(Client, Sql, Parameters, Options) -> hstreamdb_query:all(select(Client, Sql, Parameters, Options)).
-
 %% @doc Waits for at least one row and returns all available rows, or `eof' after the last row or {@link
 %% close_query/1}. Rows arrive in order and exactly once. No row is lost after `timeout': the next call returns it.
 %%
@@ -885,13 +870,13 @@ record_to_row(Record, Options) -> hstreamdb_absent:in_error(Record, hstreamdb_qu
 -spec record_id_to_binary(#record_id{}) -> binary().
 record_id_to_binary(Id) -> hstreamdb_term:id_to_binary(Id).
 
-%% @doc Encodes a map as a structured record. Numbers become floats, but integers beyond 2^53 become text with all their
-%% digits. Elixir dates, times and decimals become text. A {@type native_value()} gets its type label. An error
-%% names the field that cannot be stored, such as a binary that is not UTF-8.
+%% @doc Encodes a map as a structured record, as an append does. Numbers become floats. Integers beyond 2^53, Elixir's dates,
+%% times and decimals, and each {@type native_value()} get their type labels. An error names the field that cannot be stored,
+%% such as a binary that is not UTF-8.
 -spec hrecord_encode(map()) -> {ok, binary()} | {error, error()}.
 hrecord_encode(Fields) when is_map(Fields) -> hstreamdb_hrecord:encode(Fields).
 
-%% @doc Decodes the payload of a structured record to a map.
+%% @doc Decodes the payload of a structured record to a map, which keeps the type labels. Prefer {@link value/1}.
 -spec hrecord_decode(binary()) -> {ok, #{binary() => term()}} | {error, error()}.
 hrecord_decode(Payload) -> hstreamdb_hrecord:decode(Payload, plain).
 
@@ -1040,9 +1025,6 @@ read_stream_key(Name, Key, Limits, Fold) -> hstreamdb_published:read_key(Name, K
 
 %% Runs a management call. Options are the call's named arguments (`named'), or those of the object that it creates
 %% (`options').
-manage(Client, execute_query, Placed, _Form, Options) ->
-    Wait = hstreamdb_options:timeout(total_timeout_ms, Options, default),
-    with_handle(Client, Wait, fun(Handle) -> hstreamdb_query:execute_query(Handle, Placed, Options) end);
 manage(Client, Name, Placed, Form, Options) ->
     Wait = hstreamdb_options:timeout(total_timeout_ms, Options, default),
     with_handle(Client, Wait, fun(Handle) -> hstreamdb_absent:in_result(Handle, hstreamdb_core:manage(Handle, Name, Placed, Form, Options)) end).

@@ -1,4 +1,4 @@
-%% @private The option `elixir_nil': the atom with which a client's results, errors and events show an absent value.
+%% @private The atom with which a client's results, errors and events show an absent value: `nil' with `native => elixir'.
 %%
 %% The native library and the inner modules use `undefined'. A term is converted when it is passed to the application.
 -module(hstreamdb_absent).
@@ -8,12 +8,7 @@
 %% Takes the options of a client. It raises no error for invalid ones.
 -spec from_options(hstreamdb:options()) -> hstreamdb:absent().
 from_options(Options) ->
-    HasNil =
-        case hstreamdb_options:text(elixir_nil, Options) of
-            <<"undefined">> -> hstreamdb_options:edition_value(elixir_nil, Options, false);
-            Given -> Given =:= <<"true">>
-        end,
-    case HasNil andalso hstreamdb_options:text(native, Options) =:= <<"elixir">> of
+    case hstreamdb_options:text(native, Options) =:= <<"elixir">> of
         true -> nil;
         false -> undefined
     end.
@@ -28,7 +23,7 @@ atom(Target) ->
 
 details(Handle) when is_reference(Handle) ->
     #{absent => hstreamdb_nif:absent_atom(Handle)};
-details(#{elixir_nil := true}) ->
+details(#{native := elixir}) ->
     #{absent => nil};
 details(#{handle := Handle}) ->
     details(Handle);

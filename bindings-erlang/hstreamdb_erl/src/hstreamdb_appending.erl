@@ -177,7 +177,7 @@ is_encodable(Codec, Record) ->
         {ok, [Encoded]} = hstreamdb_codec:encode_records(Codec, [Record]),
         case element(2, hstreamdb_term:record(Encoded)) of
             Fields when is_map(Fields) -> element(1, hstreamdb_hrecord:encode(Fields)) =:= ok;
-            {json, Text} -> element(1, hstreamdb_reply:call(hstreamdb_nif:payload_row(Text, false, false))) =:= ok;
+            {json, Text} -> element(1, hstreamdb_reply:call(hstreamdb_nif:payload_row(Text, false))) =:= ok;
             _ -> true
         end
     catch

@@ -10,17 +10,17 @@
 %% )
 %% '''
 %%
-%% A message's `data' is the payload, or the value if there is a codec. With an edition or the client's option `native',
-%% the default codec for structured records is `structured'. Its `metadata' is the {@type
-%% hstreamdb:received()} record, with its `consumer' and `subscription'. Successful messages are acknowledged, and the
-%% option `on_failure' applies to the others. `Broadway.Message.configure_ack/2' sets it for one message.
+%% A message's `data' is the payload, or the value if there is a codec. The default codec for structured records is
+%% `structured'. Its `metadata' is the {@type hstreamdb:received()} record, with its `consumer' and `subscription'.
+%% Successful messages are acknowledged, and the option `on_failure' applies to the others.
+%% `Broadway.Message.configure_ack/2' sets it for one message.
 %%
 %% A record's attempt begins when a processor passes it to the application. Records that are lost with a stage return to
 %% the server, and only those that had begun use an attempt.
 %%
 %% A record that the codec refuses is logged and does not enter the pipeline; `on_failure' applies to it. With
 %% `on_invalid => handle_failed', the producer first passes it to `handle_failed/2', with its payload as `data' and the
-%% status `{failed, Error}'. A batch that cannot be decoded is logged, and nacked with an edition or else acknowledged.
+%% status `{failed, Error}'. A batch that cannot be decoded is logged and nacked.
 %% On a job queue, it is rejected instead, and so is an invalid record unless `on_failure' is set.
 %%
 %% A redelivered record on its last attempt is alone in the pipeline, and has `batch_mode: :flush'.
@@ -54,8 +54,7 @@
     | [{atom(), term()}].
 %% Acts like {@link hstreamdb:ack/2}, {@link hstreamdb:nack/3}, {@link hstreamdb:postpone/3} or {@link
 %% hstreamdb:reject/3}. A delay is at most 24 hours. If the subscription has no back-off, `nack' uses the consumer's
-%% `nack_backoff_ms'. If that is 0, it waits 100 ms, and twice as long after each further attempt, up to 30 s. A
-%% `postpone' or `reject' that is refused becomes a nack with a delay.
+%% `nack_backoff_ms'. A `postpone' or `reject' that is refused becomes a nack with a delay.
 -type action() :: ack | nack | {nack, DelayMs :: non_neg_integer()} | {postpone, DelayMs :: non_neg_integer()} | reject.
 %% A `%Broadway.Message{}'.
 -type message() :: #{atom() => term()}.
@@ -65,8 +64,8 @@
 }.
 
 -define(MAX_DELAY_MS, 86400000).
--define(RETRY_BASE_MS, 100).
--define(RETRY_MAX_MS, 30000).
+%% The delay of the nack that replaces a refused action.
+-define(REFUSED_DELAY_MS, 30000).
 %% The longest wait of a suspect for the other messages, and of those for the suspect.
 -define(MAX_ISOLATION_MS, 20000).
 %% The interval at which that limit is checked, and the messages that have begun are reported.
@@ -88,8 +87,7 @@
     demand = 0 :: non_neg_integer(),
     isolation = hstreamdb_isolation:new() :: hstreamdb_isolation:t(),
     pipeline :: hstreamdb_pipeline:t(),
-    %% The subjects of the warnings that have been logged.
-    warned = [] :: [atom()],
+    has_warned_of_attempts = false :: boolean(),
     is_ticking = false :: boolean(),
     %% The client's handle.
     handle :: reference() | undefined,
@@ -153,7 +151,7 @@ request(_Count, _State) ->
 %% @private
 -spec handle_info(term(), #state{}) -> result().
 handle_info({hstreamdb_records, Consumer, Batch}, #state{consumer = Consumer, is_draining = false} = State) ->
-    Current = warn(Batch, with_settings(State)),
+    Current = warn_of_attempts(Batch, with_settings(State)),
     Messages = messages(Batch, Current),
     ok = request(maps:get(count, Batch) - length(Messages), Current),
     emit(lists:foldl(fun add/2, Current, Messages));
@@ -206,22 +204,19 @@ outcome_of_lost({#{retry_ms := RetryMs}, {begun, Reason}}, #state{pipeline = Pip
 exit_detail(noproc) -> <<>>;
 exit_detail(Reason) -> <<": ", (hstreamdb_term:reason(hstreamdb_secret:outline(Reason)))/binary>>.
 
-%% Logs each warning that a batch gives cause for, once.
-warn(Batch, #state{warned = Warned} = State) ->
-    New = [{Subject, Text} || Subject <- [protobuf, attempts] -- Warned, Text <- warning(Subject, Batch, State)],
-    _ = [?LOG_WARNING("subscription ~ts: ~ts", [subscription(State), Text], #{domain => [hstreamdb]}) || {_, Text} <- New],
-    State#state{warned = proplists:get_keys(New) ++ Warned}.
-
-warning(protobuf, #{records := [#{kind := hrecord} = Record | _]}, _State) when not is_map_key(codec, Record), not is_map_key(native, Record) ->
-    ["without a codec, the data of a structured record is its protobuf encoding; for a map, set options: [codec: :structured]"];
-warning(attempts, #{redelivered := true}, #state{options = #{on_failure := nack}, settings = #{max_deliveries := Limit} = Settings} = State) when
-    Limit > 1, map_get(backoff_base_ms, Settings) =:= 0
-->
-    TotalMs = lists:sum([retry_ms(Count, State) || Count <- lists:seq(1, min(Limit - 1, 16))]),
-    Text = "an outage of ~b ms uses up all ~b attempts of a record; set backoff_base_ms on the subscription",
-    [io_lib:format(Text, [TotalMs, Limit]) || TotalMs < ?SHORT_OUTAGE_MS];
-warning(_Subject, _Batch, _State) ->
-    [].
+%% Warns once if a short outage would use up the attempts of a record.
+warn_of_attempts(
+    #{redelivered := true},
+    #state{has_warned_of_attempts = false, options = #{on_failure := nack}, settings = #{max_deliveries := Limit, backoff_base_ms := 0}} = State
+) when Limit > 1 ->
+    Delays = [retry_ms(Count, State) || Count <- lists:seq(1, min(Limit - 1, 16))],
+    TotalMs = lists:sum([DelayMs || DelayMs <- Delays, DelayMs =/= undefined]),
+    IsShort = TotalMs < ?SHORT_OUTAGE_MS,
+    Text = "subscription ~ts: an outage of ~b ms uses up all ~b attempts of a record; set backoff_base_ms on the subscription",
+    _ = IsShort andalso ?LOG_WARNING(Text, [subscription(State), TotalMs, Limit], #{domain => [hstreamdb]}),
+    State#state{has_warned_of_attempts = IsShort};
+warn_of_attempts(_Batch, State) ->
+    State.
 
 add(#{metadata := #{id := Id, delivery_count := Count}} = Message, #state{settings = Settings, isolation = Isolation} = State) ->
     %% If the limit is unknown, any redelivery may be the last.
@@ -291,14 +286,8 @@ subscription(#state{options = #{subscription := Subscription}}) -> Subscription.
 messages(#{records := {error, #{message := Reason}}} = Batch, State) ->
     ?LOG_ERROR("skipping a batch of subscription ~ts: ~ts", [subscription(State), Reason], #{domain => [hstreamdb]}),
     #{consumer := Consumer, handle := Handle} = Batch,
-    _ =
-        case hstreamdb_nif:nacks_by_default(element(1, Consumer)) of
-            true ->
-                IsRejected = is_job_queue(State) andalso hstreamdb_consuming:reject(Consumer, Handle, Reason) =:= ok,
-                IsRejected orelse hstreamdb_consuming:nack(Consumer, Handle, nil, Reason);
-            false ->
-                hstreamdb_consuming:ack_batch(Batch)
-        end,
+    IsRejected = is_job_queue(State) andalso hstreamdb_consuming:reject(Consumer, Handle, Reason) =:= ok,
+    _ = IsRejected orelse hstreamdb_consuming:nack(Consumer, Handle, nil, Reason),
     [];
 messages(#{records := Records}, State) ->
     lists:filtermap(fun(Record) -> message(Record, State) end, Records).
@@ -315,7 +304,7 @@ message(#{codec := Codec, id := Id} = Record, #state{consumer = Consumer} = Stat
             ok = ack(Consumer, [], handle_failed(Invalid, State)),
             false
     end;
-message(#{kind := hrecord, native := _} = Record, State) ->
+message(#{kind := hrecord} = Record, State) ->
     message(Record#{codec => structured}, State);
 message(#{payload := Payload} = Record, State) ->
     {true, message(Payload, Record, State)}.
@@ -358,7 +347,7 @@ retry_ms(Count, State) when not is_integer(Count) ->
     retry_ms(1, State);
 retry_ms(Count, #state{consumer = {Consumer, _}}) ->
     case hstreamdb_nif:nack_delay_ms(Consumer, Count) of
-        nil -> min(?RETRY_BASE_MS bsl min(Count - 1, 16), ?RETRY_MAX_MS);
+        nil -> undefined;
         DelayMs -> DelayMs
     end.
 
@@ -429,8 +418,8 @@ configure(_Consumer, Data, Given) ->
 outcome(#{on_failure := ack}, _Status) -> ack;
 outcome(#{on_failure := nack, retry_ms := RetryMs}, Status) -> {nack, RetryMs, reason(Status)};
 outcome(#{on_failure := {nack, DelayMs}}, Status) -> {nack, DelayMs, reason(Status)};
-outcome(#{on_failure := {postpone, DelayMs}}, Status) -> {{postpone, DelayMs}, max(DelayMs, ?RETRY_MAX_MS), reason(Status)};
-outcome(#{on_failure := reject}, Status) -> {reject, ?RETRY_MAX_MS, reason(Status)}.
+outcome(#{on_failure := {postpone, DelayMs}}, Status) -> {{postpone, DelayMs}, max(DelayMs, ?REFUSED_DELAY_MS), reason(Status)};
+outcome(#{on_failure := reject}, Status) -> {reject, ?REFUSED_DELAY_MS, reason(Status)}.
 
 reason({failed, Reason}) -> hstreamdb_term:reason(Reason);
 reason({Class, Reason, _Stack}) -> hstreamdb_term:reason(hstreamdb_exception:summary(Class, Reason));

@@ -98,8 +98,6 @@
     resume_query/3,
     delete_query/2,
     delete_query/3,
-    execute_query/2,
-    execute_query/3,
     parse_sql/2,
     parse_sql/3,
     list_views/1,
@@ -108,8 +106,6 @@
     get_view/3,
     delete_view/2,
     delete_view/3,
-    execute_view_query/2,
-    execute_view_query/3,
     register_schema/2,
     register_schema/3,
     get_schema/2,
@@ -833,8 +829,7 @@
 %% <li>`earlier_records_expire_ms': On NATS, the time by which held records from before the stream's first hold still
 %% expire, in milliseconds since the Unix epoch.</li>
 %% <li>`notice': An explanation for the user, if the holds do not protect all records yet.</li>
-%% <li>`idempotency_window_secs': Time for which the stream remembers an idempotency key, in seconds, if the server
-%% supports such keys.</li>
+%% <li>`idempotency_window_secs': Time for which the stream remembers an idempotency key, in seconds.</li>
 %% </ul>
 
 -type subscription_details() :: #{
@@ -1036,14 +1031,14 @@
 -spec create_stream(client(), text()) -> ok | {error, error()}.
 create_stream(Client, Name) -> create_stream(Client, Name, #{}).
 
-%% @doc Creates a stream.
+%% @doc Creates a stream unless it exists.
 %%
-%% Options: `replication_factor', `backlog_duration_secs' (0 since edition 2027, otherwise 86400), `shard_count' (1),
-%% `retention_bytes' (0), `if_not_exists' (true since edition 2027, otherwise false), `idempotency_window_secs'.
+%% Options: `replication_factor', `backlog_duration_secs' (0), `shard_count' (1), `retention_bytes' (0),
+%% `if_not_exists' (true), `idempotency_window_secs'.
 %%
-%% Errors: `already_exists'; `failed_precondition' if the stream may exist and has another number of shards;
-%% `invalid_argument' if the server rejects the name or an option; `unimplemented' if the server does not support one
-%% of the options; `outcome_unknown'.
+%% Errors: `already_exists' only if `if_not_exists' is false; `failed_precondition' if the stream exists with another
+%% number of shards; `invalid_argument' if the server rejects the name or an option; `unimplemented' if the server
+%% does not support one of the options; `outcome_unknown'.
 -spec create_stream(client(), text(), options()) -> ok | {error, error()}.
 create_stream(Client, Name, Options) ->
     created(manage(Client, create_stream, [{name, hstreamdb_term:text(Name)}], options, Options)).
@@ -1349,10 +1344,9 @@ create_subscription(Client, Subscription, Stream) -> create_subscription(Client,
 
 %% @doc Creates a subscription to a stream.
 %%
-%% Options: `ack_timeout_secs' (600), `max_unacked_records' (10000), `offset' (earliest since edition 2027, otherwise
-%% latest), `redeliver_on_disconnect' (false), `max_deliveries' (0), `dead_letter_stream', `backoff_base_ms' (0),
-%% `backoff_max_ms' (0), `strict_order' (false), `shared' (false), `hold_records' (false), `if_not_exists' (true since
-%% edition 2027, otherwise false).
+%% Options: `ack_timeout_secs' (600), `max_unacked_records' (10000), `offset' (earliest), `redeliver_on_disconnect'
+%% (false), `max_deliveries' (0), `dead_letter_stream', `backoff_base_ms' (0), `backoff_max_ms' (0), `strict_order'
+%% (false), `shared' (false), `hold_records' (false), `if_not_exists' (true).
 %%
 %% Errors: `already_exists'; `failed_precondition' if the stream does not exist, or the subscription may exist and has
 %% another stream, order or sharing; `invalid_argument'; `not_found' if the dead-letter stream does not exist;
@@ -1457,9 +1451,8 @@ cancel_job(Client, Queue, Id) -> cancel_job(Client, Queue, Id, #{}).
 %%
 %% Options: `include_dead'.
 %%
-%% Errors: `not_found' also if the queue has no such job, or for the id of a duplicate; `failed_precondition' if a
-%% node runs a release before 0.9, or at a limit of the cancellations or the search; `unimplemented';
-%% `outcome_unknown'.
+%% Errors: `not_found' also if the queue has no such job, or for the id of a duplicate; `failed_precondition' at a
+%% limit of the cancellations or the search; `unimplemented'; `outcome_unknown'.
 -spec cancel_job(client(), text(), #record_id{} | binary(), options()) ->
     {ok, cancelled | delivered | finished} | {error, error()}.
 cancel_job(Client, Queue, Id, Options) ->
@@ -1473,7 +1466,7 @@ retry_job(Client, Queue, Id) -> retry_job(Client, Queue, Id, #{}).
 %% redrive skips it.
 %%
 %% Errors: `not_found' also if the job is neither in a back-off nor dead; `failed_precondition' if its dead letter has
-%% been retried before, or a node runs a release before 0.9; `unimplemented'; `outcome_unknown'.
+%% been retried before; `unimplemented'; `outcome_unknown'.
 -spec retry_job(client(), text(), #record_id{} | binary(), options()) -> {ok, #record_id{}} | {error, error()}.
 retry_job(Client, Queue, Id, Options) ->
     manage(Client, retry_job, [{queue, hstreamdb_term:text(Queue)}, {id, Id}], named, Options).
@@ -1691,8 +1684,8 @@ create_query(Client, Name, Sql) -> create_query(Client, Name, Sql, #{}).
 
 %% @doc Starts a continuous query: `CREATE STREAM … AS SELECT …', `INSERT INTO … SELECT …' or `CREATE VIEW … AS SELECT
 %% …'. Prefer `execute', unless you need to choose the query's name or a `namespace', which is a prefix for the names
-%% in the statement. The query runs until it is terminated. It processes new records, or all records with an edition
-%% or `WITH (START = EARLIEST)'.
+%% in the statement. The query runs until it is terminated. It includes the stored records, unless it has `WITH (START
+%% = LATEST)'.
 %%
 %% Options: `namespace'.
 %%
@@ -1777,24 +1770,6 @@ delete_query(Client, Query) -> delete_query(Client, Query, #{}).
 delete_query(Client, Query, Options) ->
     manage(Client, delete_query, [{query, hstreamdb_term:text(Query)}], named, Options).
 
-%% @equiv execute_query(Client, Sql, #{})
--spec execute_query(client(), text()) -> {ok, [row()]} | {error, error()}.
-execute_query(Client, Sql) -> execute_query(Client, Sql, #{}).
-
-%% @doc Runs a statement, such as `CREATE', `DROP' or `INSERT', and returns its rows, in which SQL numbers and times
-%% have type labels such as `{"$numberLong": "22"}'. Prefer `execute', which returns plain values and the outcome of a
-%% change. `params' has the values for the placeholders of an `INSERT … VALUES', an `UPDATE', a `DELETE' or an
-%% `EXPLAIN'. A change of a table that ends with `WITH (WAIT = TRUE)' returns one row with its `row_count'. With
-%% `RETURNING', it returns the changed rows.
-%%
-%% Options: `params'.
-%%
-%% Errors: `invalid_argument' if the server rejects the statement; `not_found'; `already_exists'; `internal' if
-%% execution fails; `unimplemented'; `outcome_unknown'.
--spec execute_query(client(), text(), options()) -> {ok, [row()]} | {error, error()}.
-execute_query(Client, Sql, Options) ->
-    manage(Client, execute_query, [{sql, hstreamdb_term:text(Sql)}], named, Options).
-
 %% @equiv parse_sql(Client, Sql, #{})
 -spec parse_sql(client(), text()) -> {ok, binary() | absent()} | {error, error()}.
 parse_sql(Client, Sql) -> parse_sql(Client, Sql, #{}).
@@ -1845,22 +1820,6 @@ delete_view(Client, View) -> delete_view(Client, View, #{}).
 -spec delete_view(client(), text(), options()) -> ok | {error, error()}.
 delete_view(Client, View, Options) ->
     manage(Client, delete_view, [{view, hstreamdb_term:text(View)}], named, Options).
-
-%% @equiv execute_view_query(Client, Sql, #{})
--spec execute_view_query(client(), text()) -> {ok, [row()]} | {error, error()}.
-execute_view_query(Client, Sql) -> execute_view_query(Client, Sql, #{}).
-
-%% @doc Runs a `SELECT' on a view and returns one row for each matching group, with type labels. Prefer `execute',
-%% which returns plain values and results of any size. Use this call if you need the labels, or `namespace', which is
-%% a prefix for the names in the statement.
-%%
-%% Options: `namespace'.
-%%
-%% Errors: `invalid_argument' if the statement is not a `SELECT'; `not_found' if it does not name a view; `internal'
-%% if execution fails; `unimplemented'.
--spec execute_view_query(client(), text(), options()) -> {ok, [row()]} | {error, error()}.
-execute_view_query(Client, Sql, Options) ->
-    manage(Client, execute_view_query, [{sql, hstreamdb_term:text(Sql)}], named, Options).
 
 %% == Schemas ==
 

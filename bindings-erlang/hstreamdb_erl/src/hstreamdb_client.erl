@@ -160,6 +160,9 @@ handle(Client) ->
         error -> error(badarg)
     end.
 
+%% The upstream client's appends and reads fail promptly without a server.
+prompt_handle(Client) -> hstreamdb_nif:upstream_client(handle(Client)).
+
 %% @doc Returns the client's name.
 -spec name(t()) -> name().
 name(#{name := Name}) -> Name.
@@ -180,10 +183,10 @@ echo(Client) ->
         {error, Error} -> {error, error_reason(Error)}
     end.
 
-%% @doc Creates a stream. With `Replicas' of 1, the server chooses the number of replicas.
+%% @doc Creates a stream, and fails if it exists. With `Replicas' of 1, the server chooses the number of replicas.
 -spec create_stream(t(), stream(), pos_integer(), non_neg_integer(), pos_integer()) -> ok | {error, term()}.
 create_stream(Client, Name, Replicas, BacklogSecs, Shards) ->
-    Options = #{backlog_duration_secs => BacklogSecs, shard_count => Shards},
+    Options = #{backlog_duration_secs => BacklogSecs, shard_count => Shards, if_not_exists => false},
     %% 1 is also the usual default, so it is treated as unspecified.
     Replication =
         case Replicas of
@@ -250,7 +253,7 @@ append(Client, Request) -> append(Client, Request, #{}).
 append(Client, #{stream_name := Stream, records := Records} = Request, _Options) ->
     Keyed = [{maps:get(key, Header, <<>>), Record} || #{header := Header} = Record <- Records],
     Compression = #{compression => maps:get(compression_type, Request, none)},
-    Appended = hstreamdb_core:append_many(handle(Client), Stream, Keyed, Compression, #{}),
+    Appended = hstreamdb_core:append_many(prompt_handle(Client), Stream, Keyed, Compression, #{}),
     result(Appended, fun(Ids) -> #{recordIds => lists:map(fun id_to_map/1, Ids)} end).
 
 %% @doc Like {@link trim/4}, with a timeout of 5 s.
@@ -280,7 +283,7 @@ read_key_gstream(Client) ->
 fold_key_read_gstream(Client, Stream, Key, Limits, Fun, Acc) ->
     Bounds = maps:from_list([{Name, offset(Offset)} || {Name, Offset} <- maps:to_list(maps:with([from, until], Limits))]),
     %% Without `until', upstream servers also stop at the newest record.
-    case hstreamdb_reading:key_reader(handle(Client), Stream, Key, maps:merge(#{until => latest}, Bounds)) of
+    case hstreamdb_reading:key_reader(prompt_handle(Client), Stream, Key, maps:merge(#{until => latest}, Bounds)) of
         {ok, Reader} ->
             try
                 fold(Reader, maps:get(readRecordCount, Limits, infinity), Fun, Acc)
@@ -372,6 +375,8 @@ core_options(Hidden) ->
     IsTls = lists:member(maps:get(transport, Gun, tcp), [tls, ssl]),
     Tls = to_map(maps:get(tls_opts, Gun, maps:get(transport_opts, Gun, []))),
     Given = [
+        %% The upstream API has Erlang's terms, also in an Elixir program.
+        {native, true},
         {request_timeout_ms, maps:get(grpc_timeout, Options, ?GRPC_TIMEOUT_MS)},
         {channels_per_node, maps:get(pool_size, Rpc, undefined)},
         {host_mapping, host_mapping(maps:get(host_mapping, Options, #{}))},

@@ -98,7 +98,7 @@ decode(Codec, #{native := elixir} = Record) -> hstreamdb_absent:in_error(Record,
 decode(Codec, Record) -> decode_record(Codec, Record).
 
 %% @private Returns the value of a row of native values.
--spec decode_row(t(), Native :: boolean() | elixir, hstreamdb:row()) -> {ok, term()} | {error, hstreamdb:error()}.
+-spec decode_row(t(), Native :: true | elixir, hstreamdb:row()) -> {ok, term()} | {error, hstreamdb:error()}.
 decode_row(Codec, elixir, Row) -> convert(in_elixir(Codec), Row);
 decode_row(structured, _Native, Row) -> {ok, Row};
 decode_row(Codec, _Native, Row) -> convert(Codec, Row).
@@ -125,7 +125,7 @@ form(Module) when is_atom(Module) -> native;
 form(_Codec) -> precise.
 
 fields(#{kind := hrecord, payload := Payload}, Form) -> hstreamdb_hrecord:decode(Payload, Form);
-fields(#{kind := raw, payload := Payload}, _Form) -> hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, false, true)).
+fields(#{kind := raw, payload := Payload}, _Form) -> hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, false)).
 
 direction({strict, _Codec}) -> encode;
 direction({lenient, Codec}) -> direction(Codec);

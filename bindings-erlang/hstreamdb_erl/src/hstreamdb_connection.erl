@@ -1,7 +1,7 @@
 %% @doc A supervised process that owns a named client. Add it to a supervisor:
 %%
 %% ```
-%% hstreamdb_connection:child_spec(#{name => db, url => "hstream://10.0.0.1", options => #{edition => 2028}})
+%% hstreamdb_connection:child_spec(#{name => db, url => "hstream://10.0.0.1"})
 %% '''
 %%
 %% Then use its name as the client: `hstreamdb:list_streams(db)'. If it cannot connect, it logs the reason and keeps

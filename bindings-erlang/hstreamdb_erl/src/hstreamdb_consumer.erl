@@ -20,9 +20,9 @@
 %% instead if the handler works on whole batches, which is faster. Both return a {@type result()}. Delivery is at least
 %% once. By default, the process makes one call at a time.
 %%
-%% On a job queue, each call runs in a new process that traps no exits: `own_process' is `auto' with edition 2028. The
-%% value `true' does so on every subscription, and `false', the default otherwise, on none. The crash of a linked
-%% process fails the call. Its links, files, tables and memory end with it, and a time limit kills only that process.
+%% On a job queue, each call runs in a new process that traps no exits: `own_process' is `auto' by default. The
+%% value `true' does so on every subscription, and `false' on none. The crash of a linked process fails the call. Its
+%% links, files, tables and memory end with it, and a time limit kills only that process.
 %% The state is copied to it and back, so an ETS table that a call writes must be public. Start lasting processes and
 %% timers in the other callbacks. With `true', those run in a worker.
 %%
@@ -30,7 +30,7 @@
 %%
 %% With `handler => #{concurrency => N}' above 1, the process starts N linked workers, which make the calls. Each
 %% worker calls `init/1', keeps its own state, receives every event and calls `terminate/2'. Any worker may get any
-%% record, so keep shared data elsewhere. With an edition, `handle_record/2' runs in order per key. Other calls for one
+%% record, so keep shared data elsewhere. `handle_record/2' runs in order per key. Other calls for one
 %% shard run one at a time, unless you set `order_by' or `ordered'. If a worker stops, or crashes between calls, the others finish
 %% their calls and terminate with `shutdown', and the process exits with that worker's reason.
 %%
@@ -74,12 +74,11 @@
 %% `concurrency' (1), `ordered' (`true'), `order_by' (`auto'; or `shard' or `key'),
 %% `retries' (0), `retry_base_ms' (100), `retry_max_ms' (5000), `on_error' (`nack'; or `acknowledge', `skip', `reject'
 %% or `stop'), `on_unreadable' (`nack'), `max_ack_extension_ms' (3600000) and `stop_timeout_ms' (30000).
-%% Without an edition, `order_by' is `shard', `on_error' is `skip', and `on_unreadable' is `acknowledge'.
 %% The fun `on_failure' takes each {@type failure()}, and returns its {@type action()}.
 %% These are off by default: `call_timeout_ms', `stop_grace_ms', and for `handle_records/2' the limits
 %% `batch_max_records', `batch_max_bytes' and `batch_max_wait_ms'.
-%% With `stop_lets_jobs_finish' (edition 2028), a stop on a job queue cancels calls only shortly before its timeout.
-%% On a job queue, failures are nacked by default, and invalid records are rejected. With `until_caught_up', the process
+%% Without `stop_grace_ms', a stop on a job queue cancels calls only shortly before its timeout.
+%% On a job queue, invalid records are rejected by default. With `until_caught_up', the process
 %% exits normally when the subscription has no lag.
 %% `name' registers the process with {@link
 %% hstreamdb_names}. `{local, Atom}', `{global, Term}' and `{via, Module, Term}' are also registered as for a
@@ -101,7 +100,7 @@
 
 %% A crash costs its records one attempt, with its cause and the subscription's back-off. With `continue', the handler
 %% options apply, except that `skip' and `acknowledge' become `nack'. With `exit', the records are nacked and the process
-%% exits. By default, it continues if `on_error' is `nack' or `reject', as with an edition, if `on_failure' is set,
+%% exits. By default, it continues if `on_error' is `nack' (its default) or `reject', if `on_failure' is set,
 %% or if calls have their own processes. Otherwise it exits, so that `init/1' renews the
 %% state; but the consumers of one supervisor do so at most once a minute, and continue in between.
 -type on_crash() :: continue | exit.

@@ -13,24 +13,23 @@
 
 -spec connect(hstreamdb:text(), hstreamdb:options()) -> {ok, hstreamdb:client()} | {error, hstreamdb:error()}.
 connect(Url, Options) ->
-    Own = [on_event, token_provider, name_resolver, tracing, native, elixir_nil],
-    {[Event, Token, Resolver, Tracing, Native, ElixirNil], Rest} = split_options(Own, Options),
+    Own = [on_event, token_provider, name_resolver, tracing, native],
+    {[Event, Token, Resolver, Tracing, Native], Rest} = split_options(Own, Options),
     is_boolean(Tracing) orelse Tracing =:= undefined orelse error({wrong_option, tracing}),
-    is_boolean(ElixirNil) orelse ElixirNil =:= undefined orelse error({wrong_option, elixir_nil}),
+    lists:member(Native, [undefined, true, elixir]) orelse error({wrong_option, native, Native, "use true or elixir"}),
     Absent = hstreamdb_absent:from_options(Options),
-    OwnProcess = hstreamdb_options:edition_value(own_process, Options, false),
     ok = hstreamdb_logs:show_domain(),
     Connected = hstreamdb_reply:call(
         hstreamdb_nif:connect(
             hstreamdb_term:text(Url),
-            hstreamdb_term:options(Rest#{native => Native =:= elixir orelse Native}),
+            hstreamdb_term:options(Rest),
             hstreamdb_listener:answers(Token),
             hstreamdb_listener:answers(Resolver),
             hstreamdb_listener:events(client, Event, Absent),
-            {Tracing =:= true, Native =:= elixir, Absent, OwnProcess}
+            {Tracing =:= true, Native =:= elixir}
         )
     ),
-    _ = [warn_of_erlang_values() || Native =:= undefined, {ok, Client} <- [Connected], hstreamdb_nif:native_option(Client)],
+    _ = [warn_of_erlang_values() || Native =:= undefined, {ok, _} <- [Connected]],
     hstreamdb_absent:convert(Absent, Connected).
 
 %% Elixir's values cannot be the default while Elixir is running, because the caller may be an Erlang library.

@@ -4,7 +4,7 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([new/1, workers/1, warn_of_short_limit/1, should_exit/3, restart/1]).
+-export([new/1, workers/1, warn_of_short_limit/1, should_exit/2, restart/1]).
 -export_type([t/0]).
 
 %% The core's limit of `concurrency', and its default of `max_ack_extension_ms'.
@@ -16,8 +16,6 @@
 -record(policy, {
     %% The atomic has the time from which the supervisor may see the next crash.
     on_crash :: continue | exit | unsupervised | {supervised, atomics:atomics_ref()},
-    %% Whether neither `on_crash' nor `on_error' is set. A consumer that nacks by default then continues.
-    is_default :: boolean(),
     %% Whether a call that runs in the consumer's process can end it often.
     has_short_limit :: boolean(),
     workers :: non_neg_integer()
@@ -30,7 +28,7 @@ new(Options) ->
     Handler = maps:get(handler, Options, #{}),
     Chosen = maps:get(on_crash, Options, default),
     lists:member(Chosen, [default, continue, exit]) orelse error({wrong_option, on_crash, Chosen, "use continue or exit"}),
-    OwnProcess = maps:get(own_process, Options, false),
+    OwnProcess = maps:get(own_process, Options, auto),
     lists:member(OwnProcess, [true, false, auto]) orelse error({wrong_option, own_process, OwnProcess, "use true, false or auto"}),
     Concurrency = integer(concurrency, Handler),
     %% `auto' adds no worker, because `init/1' runs before the subscription is known.
@@ -42,9 +40,8 @@ new(Options) ->
         end,
     HasShortLimit = Workers =:= 0 andalso Chosen =:= default andalso is_supervisor() andalso has_short_limit(Handler),
     OnError = hstreamdb_options:text(on_error, Handler),
-    IsDefault = Chosen =:= default andalso lists:member(OnError, [<<"undefined">>, <<"nil">>]),
-    HasAction = lists:member(OnError, [<<"nack">>, <<"reject">>]) orelse has_on_failure(Handler),
-    #policy{on_crash = on_crash(Chosen, HasAction), is_default = IsDefault, has_short_limit = HasShortLimit, workers = Workers}.
+    HasAction = lists:member(OnError, [<<"undefined">>, <<"nack">>, <<"reject">>]) orelse has_on_failure(Handler),
+    #policy{on_crash = on_crash(Chosen, HasAction), has_short_limit = HasShortLimit, workers = Workers}.
 
 has_on_failure(Handler) ->
     try
@@ -70,7 +67,7 @@ needs_worker(Chosen, _Handler) -> Chosen =:= continue.
 %% One restart in an hour exhausts no supervisor.
 has_short_limit(Handler) ->
     LimitMs = integer(max_ack_extension_ms, Handler),
-    LimitMs > 0 andalso LimitMs < ?DEFAULT_LIMIT_MS andalso hstreamdb_options:text(cancel_overdue, Handler) =/= <<"false">>.
+    LimitMs > 0 andalso LimitMs < ?DEFAULT_LIMIT_MS.
 
 %% Call it once if the calls do not get their own processes.
 -spec warn_of_short_limit(t()) -> ok.
@@ -106,11 +103,11 @@ restart(Options) ->
 workers(#policy{workers = Workers}) -> Workers.
 
 %% Returns whether the consumer's process exits after the crash that has just happened.
--spec should_exit(t(), hstreamdb:consumer(), HasOwnProcess :: boolean()) -> boolean().
-should_exit(#policy{on_crash = OnCrash}, _Consumer, true) ->
+-spec should_exit(t(), HasOwnProcess :: boolean()) -> boolean().
+should_exit(#policy{on_crash = OnCrash}, true) ->
     OnCrash =:= exit;
-should_exit(#policy{is_default = IsDefault} = Policy, {Consumer, _}, false) ->
-    not (IsDefault andalso hstreamdb_nif:nacks_by_default(Consumer)) andalso should_exit(Policy).
+should_exit(Policy, false) ->
+    should_exit(Policy).
 
 should_exit(#policy{on_crash = {supervised, Clock}}) ->
     {Due, Now} = {atomics:get(Clock, 1), erlang:monotonic_time(millisecond)},

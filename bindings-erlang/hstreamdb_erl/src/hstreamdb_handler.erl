@@ -58,7 +58,7 @@ new(Client, #{module := Module, subscription := Subscription, options := Options
         client = Client,
         subscription = hstreamdb_term:text(Subscription),
         codec = Codec,
-        own_process = maps:get(own_process, All, hstreamdb_nif:own_process_default(Client)),
+        own_process = maps:get(own_process, All, auto),
         tracing = hstreamdb_nif:is_tracing(Client)
     }.
 
@@ -121,7 +121,7 @@ on_stop(#handler{crash_policy = Policy, close_ms = CloseMs}, {Consumer, _}) ->
     end.
 
 should_exit(#handler{crash_policy = Policy} = Handler, Consumer) ->
-    hstreamdb_crash_policy:should_exit(Policy, Consumer, has_own_process(Handler, Consumer)).
+    hstreamdb_crash_policy:should_exit(Policy, has_own_process(Handler, Consumer)).
 
 end_if_overdue(Handler, {hstreamdb_handle, _Consumer, Task, Input, Tries}) ->
     case hstreamdb_nif:awaits_action(Task) of

@@ -11,9 +11,7 @@
     close/2,
     is_closed/1,
     is_tracing/1,
-    native_option/1,
-    own_process_default/1,
-    edition_value/2,
+    upstream_client/1,
     absent_atom/1,
     is_client/1,
     nodes/1,
@@ -59,7 +57,6 @@
     set_paused/2,
     is_paused/1,
     is_job_queue/1,
-    nacks_by_default/1,
     nack_delay_ms/2,
     ack/2,
     ack_many/2,
@@ -88,13 +85,13 @@
     polled_reader_info/1,
     close_reader/1,
     close_polled/1,
-    query/6,
+    query/5,
     own_query/2,
     query_info/1,
     row_count/1,
     take_warnings/1,
     check_finite/1,
-    payload_row/3,
+    payload_row/2,
     read_rows/2,
     close_query/1,
     hrecord_encode/1,
@@ -118,9 +115,7 @@
     close/2,
     is_closed/1,
     is_tracing/1,
-    native_option/1,
-    own_process_default/1,
-    edition_value/2,
+    upstream_client/1,
     absent_atom/1,
     is_client/1,
     nodes/1,
@@ -166,7 +161,6 @@
     set_paused/2,
     is_paused/1,
     is_job_queue/1,
-    nacks_by_default/1,
     nack_delay_ms/2,
     ack/2,
     ack_many/2,
@@ -195,13 +189,13 @@
     polled_reader_info/1,
     close_reader/1,
     close_polled/1,
-    query/6,
+    query/5,
     own_query/2,
     query_info/1,
     row_count/1,
     take_warnings/1,
     check_finite/1,
-    payload_row/3,
+    payload_row/2,
     read_rows/2,
     close_query/1,
     hrecord_encode/1,
@@ -246,7 +240,7 @@ load() ->
 call(_Client, _Name, _Arguments, _TotalMs) -> erlang:nif_error(not_loaded).
 
 -spec connect(binary(), map(), pid() | undefined, pid() | undefined, pid() | undefined, Flags) -> started() when
-    Flags :: {Tracing :: boolean(), IsElixir :: boolean(), hstreamdb:absent(), OwnProcess :: boolean() | auto}.
+    Flags :: {Tracing :: boolean(), IsElixir :: boolean()}.
 connect(_Url, _Options, _Tokens, _Names, _Events, _Flags) -> erlang:nif_error(not_loaded).
 
 -spec close(reference(), non_neg_integer()) -> started().
@@ -258,14 +252,8 @@ is_closed(_Client) -> erlang:nif_error(not_loaded).
 -spec is_tracing(reference()) -> boolean().
 is_tracing(_Client) -> erlang:nif_error(not_loaded).
 
--spec native_option(reference()) -> boolean() | elixir.
-native_option(_Client) -> erlang:nif_error(not_loaded).
-
--spec own_process_default(reference()) -> boolean() | auto.
-own_process_default(_Client) -> erlang:nif_error(not_loaded).
-
--spec edition_value(Year :: binary(), Option :: binary()) -> binary() | nil.
-edition_value(_Year, _Option) -> erlang:nif_error(not_loaded).
+-spec upstream_client(reference()) -> reference().
+upstream_client(_Client) -> erlang:nif_error(not_loaded).
 
 -spec absent_atom(reference()) -> hstreamdb:absent().
 absent_atom(_Handle) -> erlang:nif_error(not_loaded).
@@ -407,9 +395,6 @@ is_job_queue(_Consumer) -> erlang:nif_error(not_loaded).
 -spec nack_delay_ms(reference(), non_neg_integer()) -> pos_integer() | nil.
 nack_delay_ms(_Consumer, _DeliveryCount) -> erlang:nif_error(not_loaded).
 
--spec nacks_by_default(reference()) -> boolean().
-nacks_by_default(_Consumer) -> erlang:nif_error(not_loaded).
-
 -spec ack(reference(), [#record_id{}]) -> ok | failed().
 ack(_Consumer, _Ids) -> erlang:nif_error(not_loaded).
 
@@ -491,8 +476,8 @@ close_reader(_Reader) -> erlang:nif_error(not_loaded).
 -spec close_polled(reference()) -> started().
 close_polled(_Reader) -> erlang:nif_error(not_loaded).
 
--spec query(reference(), binary(), hstreamdb:parameters(), boolean(), query | select | execute, non_neg_integer() | nil) -> started().
-query(_Client, _Sql, _Parameters, _Native, _Call, _TimeoutMs) -> erlang:nif_error(not_loaded).
+-spec query(reference(), binary(), hstreamdb:parameters(), query | select | execute, non_neg_integer() | nil) -> started().
+query(_Client, _Sql, _Parameters, _Call, _TimeoutMs) -> erlang:nif_error(not_loaded).
 
 -spec own_query(reference(), pid()) -> ok.
 own_query(_Rows, _Owner) -> erlang:nif_error(not_loaded).
@@ -510,8 +495,8 @@ take_warnings(_Rows) -> erlang:nif_error(not_loaded).
 -spec check_finite(reference()) -> ok | failed().
 check_finite(_Rows) -> erlang:nif_error(not_loaded).
 
--spec payload_row(binary(), boolean(), boolean()) -> started().
-payload_row(_Payload, _IsHRecord, _Native) -> erlang:nif_error(not_loaded).
+-spec payload_row(binary(), boolean()) -> started().
+payload_row(_Payload, _IsHRecord) -> erlang:nif_error(not_loaded).
 
 -spec read_rows(reference(), non_neg_integer()) -> started().
 read_rows(_Rows, _TimeoutMs) -> erlang:nif_error(not_loaded).

@@ -3,7 +3,7 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([parameters/1, is_keyword/1, to_map/1, required/2, of_process/3, warn_unknown/3, timeout/3, text/2, edition_value/3, close_ms/1]).
+-export([parameters/1, is_keyword/1, to_map/1, required/2, of_process/3, warn_unknown/3, timeout/3, text/2, close_ms/1]).
 
 -define(CLOSE_MS, 30000).
 %% About 24 days, which stands for `infinity'. Margins can be added to it within the limit of `receive'.
@@ -115,14 +115,6 @@ text(Name, Options) ->
         end
     catch
         error:_ -> <<>>
-    end.
-
-%% Returns the value that the edition in a client's options gives to an option of this binding.
--spec edition_value(atom(), term(), Default :: atom()) -> atom().
-edition_value(Name, ClientOptions, Default) ->
-    case hstreamdb_nif:edition_value(text(edition, ClientOptions), atom_to_binary(Name)) of
-        nil -> Default;
-        Value -> binary_to_atom(Value)
     end.
 
 %% A keyword list has named parameters. A list of tagged values looks the same, and has positional ones.

@@ -234,7 +234,7 @@ opened(#{stream := Stream} = Options) ->
     case hstreamdb_core:connect(Url, Core) of
         {ok, Client} ->
             Opened = hstreamdb_nif:producer(
-                Client,
+                hstreamdb_nif:upstream_client(Client),
                 hstreamdb_term:text(Stream),
                 hstreamdb_term:options(core_options(Options)),
                 undefined,

@@ -3,7 +3,7 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([start/5, outcome/1, execute_query/3, read/2, all/1, info/1, close/1, row/2]).
+-export([start/5, outcome/1, read/2, all/1, info/1, close/1, row/2]).
 -export_type([t/0]).
 
 -define(OPTIONS, [native, codec, on_warning, owner, timeout_ms]).
@@ -11,7 +11,7 @@
 -record(rows, {
     handle :: reference(),
     on_warning :: fun((hstreamdb:query_warning()) -> term()),
-    native :: boolean() | elixir,
+    native :: true | elixir,
     absent :: hstreamdb:absent(),
     codec :: hstreamdb_codec:t() | undefined,
     %% The deadline for collecting all rows.
@@ -30,14 +30,14 @@ start(Call, Client, Sql, Given, Options) ->
         {ok, [Chosen, Codec, OnWarning, Owner, Timeout]} ->
             Limit = hstreamdb_append_options:deadline(Timeout),
             hstreamdb_handles:with_handle(Client, hstreamdb_append_options:time_left(Limit, default), fun(Open) ->
-                Native = given_or(Chosen, hstreamdb_nif:native_option(Open)),
                 TimeoutMs = hstreamdb_append_options:time_left(Limit, nil),
-                Started = hstreamdb_nif:query(Open, Text, Parameters, is_native(Native, Codec), Call, TimeoutMs),
+                Started = hstreamdb_nif:query(Open, Text, Parameters, Call, TimeoutMs),
                 case hstreamdb_reply:call(Started, bound_ms(Call, Limit)) of
                     {ok, Handle} ->
                         _ = is_pid(Owner) andalso Call =/= execute andalso hstreamdb_nif:own_query(Handle, Owner),
                         Warn = given_or(OnWarning, fun log/1),
                         Absent = hstreamdb_absent:atom(Open),
+                        Native = given_or(Chosen, native(Absent)),
                         {ok, #rows{handle = Handle, on_warning = Warn, native = Native, absent = Absent, codec = Codec, limit = Limit}};
                     {error, _} = Error ->
                         Error
@@ -51,12 +51,16 @@ start(Call, Client, Sql, Given, Options) ->
 bound_ms(execute, Limit) -> hstreamdb_append_options:time_left(Limit, 16#FFFFFFFF);
 bound_ms(_Call, Limit) -> hstreamdb_append_options:time_left(Limit, 0).
 
+%% A client's option `native' follows from its atom for an absent value.
+native(nil) -> elixir;
+native(undefined) -> true.
+
 given_or(undefined, Default) -> Default;
 given_or(Value, _Default) -> Value.
 
 %% An option may stand among the named parameters, unless the statement has a placeholder with its name.
 split_parameters(Sql, Given) when is_map(Given), not is_map_key('__struct__', Given) ->
-    IsOption = fun(Name, Value) -> is_valid(Name, Value) andalso not has_placeholder(Sql, Name) end,
+    IsOption = fun(Name, Value) -> (Name =:= native orelse is_valid(Name, Value)) andalso not has_placeholder(Sql, Name) end,
     Options = maps:filter(IsOption, maps:with(?OPTIONS, Given)),
     Rest = maps:without(maps:keys(Options), Given),
     case maps:keys(Rest) =:= [params] andalso not has_placeholder(Sql, params) of
@@ -103,42 +107,7 @@ outcome(Error) ->
     Error.
 
 applied({error, #{message := Message} = Error}) ->
-    {error, Error#{message := <<"the statement has run, but its rows cannot be read: ", Message/binary>>, may_have_been_applied := true}};
-applied(Result) ->
-    Result.
-
-%% Runs a statement. In place of the options, it also takes its parameters.
--spec execute_query(reference(), [{sql, binary()}], term()) -> {ok, [term()]} | failed().
-execute_query(Client, [{sql, Sql}] = Placed, Given) ->
-    Options =
-        case hstreamdb_options:parameters(Given) of
-            [_ | _] = Positional -> #{params => Positional};
-            Other -> Other
-        end,
-    {[Params, Chosen, Codec], Others} = hstreamdb_core:split_options([params, native, codec], Options),
-    Named = maps:filter(fun(Name, _) -> Params =:= undefined andalso has_placeholder(Sql, Name) end, Others),
-    Arguments = [{params, hstreamdb_options:parameters(given_or(Params, Named))} || Params =/= undefined orelse Named =/= #{}] ++ Placed,
-    warn_of_charlists(Sql, proplists:get_value(params, Arguments)),
-    case options([native, codec], #{native => Chosen, codec => Codec}) of
-        {ok, _} ->
-            Result = hstreamdb_core:manage(Client, execute_query, Arguments, named, maps:without(maps:keys(Named), Others)),
-            without_labels(Result, given_or(Chosen, hstreamdb_nif:native_option(Client)), Codec);
-        {error, _} = Error ->
-            Error
-    end.
-
-without_labels({ok, Rows}, Native, Codec) when Native =/= false; Codec =/= undefined ->
-    Convert = fun(_Column, Stored) ->
-        case hstreamdb_hrecord:read_back(Stored) of
-            {ok, Value} -> hstreamdb_elixir:without_precision(Value);
-            error -> Stored
-        end
-    end,
-    applied(converted({ok, [maps:map(Convert, Row) || Row <- Rows]}, Native, Codec));
-without_labels(Result, _Native, _Codec) ->
-    Result.
-
-is_native(Native, Codec) -> Native =/= false orelse Codec =/= undefined.
+    {error, Error#{message := <<"the statement has run, but its rows cannot be read: ", Message/binary>>, may_have_been_applied := true}}.
 
 converted({ok, Rows}, elixir, undefined) -> {ok, hstreamdb_elixir:from_native(Rows)};
 converted({ok, Rows}, Native, Codec) when Codec =/= undefined -> decoded(Rows, Native, Codec, []);
@@ -214,8 +183,8 @@ close(#rows{handle = Handle} = Rows) -> in_error(Rows, hstreamdb_reply:call(hstr
 row(#{kind := Kind, payload := Payload} = Record, Options) ->
     case options([native], Options) of
         {ok, [Chosen]} ->
-            Native = given_or(Chosen, maps:get(native, Record, false)),
-            converted(hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, Kind =:= hrecord, Native =/= false)), Native, undefined);
+            Native = given_or(Chosen, maps:get(native, Record, true)),
+            converted(hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, Kind =:= hrecord)), Native, undefined);
         {error, _} = Error ->
             Error
     end.
@@ -235,11 +204,11 @@ checked(Error, _Values) -> Error.
 is_valid(_Name, undefined) -> true;
 is_valid(codec, _Value) -> true;
 is_valid(timeout_ms, Value) -> Value =:= infinity orelse is_integer(Value) andalso Value > 0 andalso Value < 1 bsl 32;
-is_valid(native, Value) -> is_boolean(Value) orelse Value =:= elixir;
+is_valid(native, Value) -> Value =:= true orelse Value =:= elixir;
 is_valid(on_warning, Value) -> is_function(Value, 1);
 is_valid(owner, Value) -> is_pid(Value) andalso node(Value) =:= node().
 
-expected(native) -> "a boolean or elixir";
+expected(native) -> "true or elixir";
 expected(timeout_ms) -> "a positive number of milliseconds, or infinity";
 expected(on_warning) -> "a fun of one argument";
 expected(owner) -> "a pid of this node".

@@ -129,7 +129,7 @@ value(Value) when is_boolean(Value); is_integer(Value); is_float(Value); is_bina
 value(#record_id{} = Id) -> Id;
 value(Map) when is_map(Map) -> maps:from_list([{text(Name), text(Value)} || {Name, Value} <- maps:to_list(Map)]);
 value([{_, _} | _] = Pairs) -> value(hstreamdb_options:to_map(Pairs));
-%% A list of strings or the parts of one string, depending on the option.
+%% The parts of one string.
 value([Part | _] = Parts) when not is_integer(Part) -> [text([Each]) || Each <- Parts];
 value(Value) -> text(Value).
 

@@ -27,7 +27,6 @@
 %% `port' is the client port (default 0: a free port). `data_dir' is the data folder, which is kept when the server
 %% stops (default: a temporary folder). `args' are additional flags for `hstream-server'.
 %% `binary' is the executable (default: `HSTREAM_SERVER_BINARY', then `hstream-server' on the `PATH').
-%% `edition' sets the server's own flags; pass it to {@link hstreamdb:connect/2} too.
 -type options() :: [{atom(), term()}] | #{
     port => inet:port_number(),
     data_dir => file:name_all(),
@@ -48,7 +47,7 @@ start() -> start(#{}).
 -spec start(options()) -> {ok, server()} | {error, binary()}.
 start(Given) ->
     Options = hstreamdb_options:to_map(Given),
-    ok = hstreamdb_options:warn_unknown(?MODULE, [port, data_dir, edition, args, binary], Options),
+    ok = hstreamdb_options:warn_unknown(?MODULE, [port, data_dir, args, binary], maps:remove(edition, Options)),
     case gen_server:start(?MODULE, Options, [{timeout, ?ANSWER_TIMEOUT_MS}]) of
         {ok, Server} -> {ok, Server};
         {error, {shutdown, Text}} -> {error, Text}

@@ -1,4 +1,4 @@
-%% Tests the option `elixir_nil'.
+%% Tests the atom for an absent value.
 -module(hstreamdb_absent_tests).
 
 -include_lib("eunit/include/eunit.hrl").
@@ -6,12 +6,12 @@
 
 -import(hstreamdb_queue, [append/2, await/1, finish/1, read/3]).
 
--define(ELIXIR, #{edition => 2028, native => elixir}).
+-define(ELIXIR, #{native => elixir}).
 -define(ERROR(Kind), {error, #{kind := Kind, sqlstate := nil, position := nil}}).
 
 absent_test_() ->
     hstreamdb_queue:suite([
-        {"it needs Elixir's values, and a given option wins over the edition", fun chosen/1},
+        {"it needs Elixir's values", fun chosen/1},
         {"a loop over pages ends at nil", fun paged/1},
         {"the handles of a client have its atom", fun handles/1},
         {"events and the end of a consumer have it", fun events/1},
@@ -26,13 +26,11 @@ chosen(Url) ->
         Atom
     end,
     ?assertEqual(nil, Absent(?ELIXIR)),
-    ?assertEqual(nil, Absent(#{native => elixir, elixir_nil => true})),
-    ?assertEqual(nil, Absent(#{<<"edition">> => <<"2028">>, native => elixir, elixir_nil => nil})),
-    ?assertEqual(undefined, Absent(?ELIXIR#{elixir_nil => false})),
-    ?assertEqual(undefined, Absent(?ELIXIR#{edition => 2027})),
-    ?assertEqual(undefined, Absent(#{edition => 2028})),
+    ?assertEqual(undefined, Absent(#{})),
+    ?assertEqual(undefined, Absent(#{native => true})),
     ?assertMatch(?ERROR(invalid_argument), hstreamdb:connect("no url", ?ELIXIR)),
-    ?assertError({wrong_option, elixir_nil}, hstreamdb:connect(Url, #{elixir_nil => yes})).
+    ?assertMatch(?ERROR(invalid_argument), hstreamdb:connect(Url, ?ELIXIR#{elixir_nil => false})),
+    ?assertError({wrong_option, native, false, _}, hstreamdb:connect(Url, #{native => false})).
 
 paged(Url) ->
     #{client := Client, name := Name} = Queue = hstreamdb_queue:jobs(Url, ?ELIXIR),

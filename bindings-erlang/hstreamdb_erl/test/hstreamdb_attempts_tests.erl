@@ -47,7 +47,7 @@ queue(Url, Size, MaxDeliveries) ->
     [Name, Dead] = [hstreamdb_server:unique(Prefix) || Prefix <- ["attempts", "dead"]],
     {ok, Client} = hstreamdb:connect(Url),
     [ok = hstreamdb:create_stream(Client, Stream) || Stream <- [Name, Dead]],
-    Options = #{offset => earliest, max_deliveries => MaxDeliveries, dead_letter_stream => Dead},
+    Options = #{max_deliveries => MaxDeliveries, dead_letter_stream => Dead},
     ok = hstreamdb:create_subscription(Client, Name, Name, Options),
     [
         {ok, _} = hstreamdb:append_many(Client, Name, [{"k", integer_to_binary(N)} || N <- lists:seq(First, First + Size - 1)])
@@ -71,7 +71,8 @@ read_rest(Reader) ->
 consume(handler, Client, Name, Function) ->
     process_flag(trap_exit, true),
     Options = #{client => Client, subscription => Name, module => ?MODULE, argument => Function},
-    {ok, Process} = hstreamdb_consumer:start_link(Options),
+    %% Without a back-off, each next process begins with the batch that has ended the previous one.
+    {ok, Process} = hstreamdb_consumer:start_link(Options#{on_crash => exit, options => #{nack_backoff_ms => 0}}),
     ended(Process);
 consume(messages, Client, Name, Function) ->
     process_flag(trap_exit, true),

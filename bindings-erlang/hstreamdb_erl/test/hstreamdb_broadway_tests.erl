@@ -14,7 +14,7 @@ broadway_test_() ->
     {setup, fun load_message/0, fun(_) -> code:delete(?MESSAGE) end,
         hstreamdb_queue:suite([
             {"messages follow the demand, and are settled by their status", fun settled/1},
-            {"a native client gives the values of structured records", fun native/1},
+            {"the data of a structured record is its value", fun native/1},
             {"a record that the codec refuses takes no demand", fun invalid/1},
             {"a job queue gets an invalid record as a dead letter at once", fun invalid_job/1},
             {"handle_failed decides about an invalid record on request", fun invalid_handled/1},

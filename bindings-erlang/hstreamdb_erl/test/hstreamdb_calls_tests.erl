@@ -40,7 +40,7 @@ older_functions(Client) ->
     ?assertEqual([list_to_binary(Other)], [Name || Name <- Names, Name =:= list_to_binary(Other)]),
     ?assertEqual({ok, [list_to_binary(Other)]}, hstreamdb:list_streams(Client, Other)),
     ?assertEqual({ok, [list_to_binary(Other)]}, hstreamdb:list_streams(Client, #{prefix => Other})),
-    ok = hstreamdb:create_subscription(Client, Stream, Stream, #{offset => earliest}),
+    ok = hstreamdb:create_subscription(Client, Stream, Stream),
     ?assertEqual({ok, [list_to_binary(Stream)]}, hstreamdb:list_subscriptions(Client, Stream)),
     {ok, Details} = hstreamdb:get_subscription(Client, Stream),
     ?assertMatch(#{stream := _, offset := earliest, ack_timeout_secs := 600, checkpoints := #{}}, Details),
@@ -72,7 +72,7 @@ queries(Client) ->
     ?assert(is_atom(State)),
     ?assertEqual(list_to_binary(Stream), Source),
     {ok, _} = hstreamdb:append_many(Client, Stream, [{"k", #{word => <<"a">>, n => 9007199254740993}}]),
-    {ok, [Row]} = hstreamdb:execute_view_query(Client, ["SELECT * FROM ", View, ";"]),
+    {ok, #{rows := [Row]}} = hstreamdb:execute(Client, ["SELECT * FROM ", View, ";"]),
     ?assertEqual([<<"c">>, <<"word">>], lists:sort(maps:keys(Row))),
     {ok, [_ | _]} = hstreamdb:list_queries(Client),
     {ok, [_ | _]} = hstreamdb:list_views(Client).

@@ -218,6 +218,6 @@ sql(Url) ->
     Sql = ["SELECT SUM(quantity) AS q, SUM(price) AS p, MAX(placed_at) AS t FROM `", Name, "` WHERE id = $1"],
     ?assertEqual(
         {ok, [#{<<"q">> => (1 bsl 60) + 1, <<"p">> => {decimal, <<"25.00">>}, <<"t">> => ?AT}]},
-        hstreamdb:select_all(Client, Sql, [?UUID], #{native => true})
+        hstreamdb_queue:rows(hstreamdb:execute(Client, Sql, [?UUID]))
     ),
     finish(Queue).

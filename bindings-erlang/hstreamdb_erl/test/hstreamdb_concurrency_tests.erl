@@ -161,7 +161,7 @@ batches(Url) ->
     [append(Queue, [Payload]) || Payload <- letters("ab")],
     Refused = start_batches(Queue, #{when_refused => stop, handler => #{concurrency => 2, order_by => key}}),
     ?assertMatch({shutdown, #{kind := invalid_argument}}, exit_reason(Refused)),
-    Process = start_batches(Queue, #{handler => #{concurrency => 2, ordered => false}}),
+    Process = start_batches(Queue, #{on_crash => exit, handler => #{concurrency => 2, ordered => false}}),
     [{<<"a">>, 1, First}, {<<"b">>, 1, Second}] = await(call, 2),
     First ! {run, fun() -> exit(on_purpose) end},
     Second ! {run, fun() -> until_cancelled(), exit(cancelled) end},

@@ -25,9 +25,10 @@ terminate(Reason, {Test, _}) -> Test ! {terminate, Reason}.
 
 crash_test_() ->
     hstreamdb_queue:suite([
-        {"a process that a failed call has linked to costs one attempt", fun link_of_call/1},
+        {"a process that a failed call has linked to costs one attempt, even with skip", fun link_of_call/1},
         {"a process that the module depends on ends the consumer", fun link_of_module/1},
-        {"crashed batches take one restart from a supervisor, and keep their cause", fun supervised_batches/1},
+        {"crashed batches keep their cause, and do not end the consumer", fun default_batches/1},
+        {"with skip, crashed batches take one restart from a supervisor", fun supervised_batches/1},
         {"a crashed batch is retried, and never acknowledged", fun continued_batches/1},
         {"a short time limit gets a worker only on request, and then takes no restart", fun short_limit/1},
         {"a single worker stands in for its consumer, and is replaced", fun stand_in/1}
@@ -59,7 +60,7 @@ link_of_call(Url) ->
     Run = fun(Concurrency) ->
         Queue = new(Url, #{}),
         append(Queue, [<<"a">>]),
-        Process = start(Queue, #{handler => #{concurrency => Concurrency}}),
+        Process = start(Queue, #{handler => #{concurrency => Concurrency, on_error => skip}}),
         run(1, fun() -> exit(kill(helper(), {shutdown, refused})) end),
         run(2, fun() -> exit(Test ! {helper, helper()}) end),
         Helper = await(helper),
@@ -95,14 +96,19 @@ crashing() ->
     Test = self(),
     #{module => hstreamdb_work_tests, argument => fun(_) -> Test ! {call, self()}, error(on_purpose) end}.
 
-supervised_batches(Url) ->
-    Queue = new(Url, #{max_deliveries => 3}),
+default_batches(Url) -> ?assertMatch([Same, Same], crashed_processes(Url, 2, #{})).
+
+supervised_batches(Url) -> ?assertMatch([First, Second, Second] when First =/= Second, crashed_processes(Url, 3, #{on_error => skip})).
+
+%% Returns the process of each attempt of a batch that always crashes.
+crashed_processes(Url, Attempts, Handler) ->
+    Queue = new(Url, #{max_deliveries => Attempts, backoff_base_ms => 1}),
     append(Queue, [<<"a">>]),
-    Supervisor = supervise(Queue, crashing()),
+    Supervisor = supervise(Queue, (crashing())#{handler => Handler}),
     ?assertEqual([{<<"a">>, <<"error:on_purpose">>}], dead_letters(Queue, 1)),
-    ?assertMatch([First, Second, Second] when First =/= Second, [await(call) || _ <- [1, 2, 3]]),
     ok = gen_server:stop(Supervisor),
-    finish(Queue).
+    finish(Queue),
+    [await(call) || _ <- lists:seq(1, Attempts)].
 
 continued_batches(Url) ->
     Queue = new(Url, #{max_deliveries => 1}),
@@ -133,7 +139,8 @@ stand_in(Url) ->
     append(Queue, [<<"a">>]),
     Process = start(Queue, #{name => stand_in, on_crash => continue}),
     run(1, fun() -> exit(self(), kill) end),
-    {Worker, 2} = await(call),
+    %% The record keeps its place in its key, so this is the same delivery.
+    {Worker, 1} = await(call),
     ?assertEqual(Worker, whereis(stand_in)),
     Process ! {run, fun() -> kept end},
     ok = hstreamdb:pause(stand_in),

@@ -18,7 +18,7 @@ failure_test_() ->
         {"on_failure chooses the action after a timeout", fun overdue/1},
         {"records and batches tell the last attempt", fun last_attempt/1},
         {"an exception in on_failure stops the consumer", fun broken/1},
-        {"a bare ok is told the cure, and with the edition its batch returns", fun bare_ok/1},
+        {"a bare ok is told the cure, and its batch returns", fun bare_ok/1},
         {"a failed linked process gives one log entry and a readable reason", fun linked/1}
     ]).
 
@@ -74,7 +74,7 @@ broken(Url) ->
     finish(Queue).
 
 bare_ok(Url) ->
-    Queue = new(Url, #{edition => 2027}, #{max_deliveries => 2}),
+    Queue = new(Url, #{max_deliveries => 2}),
     append(Queue, [<<"a">>]),
     ok = logger:add_handler(bare_ok, hstreamdb_test_log, #{config => self()}),
     Process = start(Queue, #{module => ?MODULE}, none),
@@ -89,7 +89,7 @@ linked(Url) ->
     append(Queue, [<<"a">>, <<"marker">>]),
     ok = logger:add_handler(linked, hstreamdb_test_log, #{config => self()}),
     Crash = fun() -> receive _ -> exit({no_stock, [{shop, order, 1, []}]}) end end,
-    Process = start(Queue, #{}, fun
+    Process = start(Queue, #{handler => #{hold_key_ms => 0}}, fun
         (#{payload := <<"a">>}) -> gen_server:call(spawn_link(Crash), order, infinity);
         (_) -> {error, marker}
     end),

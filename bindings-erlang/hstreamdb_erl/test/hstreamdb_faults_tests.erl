@@ -42,7 +42,7 @@ tree(Url, Way, Options) ->
     Name = hstreamdb_server:unique("faults"),
     {ok, Client} = hstreamdb:connect(Url),
     ok = hstreamdb:create_stream(Client, Name, #{shard_count => 2}),
-    ok = hstreamdb:create_subscription(Client, Name, Name, #{offset => earliest, redeliver_on_disconnect => true}),
+    ok = hstreamdb:create_subscription(Client, Name, Name, #{redeliver_on_disconnect => true}),
     ok = hstreamdb:close(Client),
     {ok, Supervisor} = hstreamdb_test_sup:start_link([
         hstreamdb_connection:child_spec(#{name => db, url => Way, options => Options}),

@@ -164,20 +164,20 @@ returned_forms(Url) ->
     {ok, _} = hstreamdb:append_many(Client, Name, [{"", Value}], #{codec => Schema}),
     [#{payload := Payload} = Record] = read(Queue, Name, 1),
     All = ["SELECT * FROM `", Name, "`"],
-    [{ok, [Plain]}, {ok, [Native]}, {ok, [Elixir]}] = [hstreamdb:select_all(Client, All, [], #{native => Form}) || Form <- [false, true, elixir]],
+    [{ok, #{rows := [Native]}}, {ok, #{rows := [Elixir]}}] = [hstreamdb:execute(Client, All, #{native => Form}) || Form <- [true, elixir]],
     {ok, Labelled} = hstreamdb:hrecord_decode(Payload),
     {ok, Direct} = hstreamdb:record_to_row(Record, #{native => elixir}),
     ?assertEqual([true, true], [lists:member(Decimal, maps:values(Row)) || Row <- [Elixir, Direct]]),
-    [?assertMatch({ok, _}, hstreamdb_codec:encode(Schema, Row)) || Row <- [Plain, Native, Elixir, Labelled]],
+    [?assertMatch({ok, _}, hstreamdb_codec:encode(Schema, Row)) || Row <- [Native, Elixir, Labelled]],
     ?assertEqual({ok, Value}, read_as(Labelled, Schema, Schema)),
     %% Without a schema, a binary is a string.
     Untyped = maps:filter(fun(Field, _) -> map_get(Field, Schema) =/= bytes end, Value),
-    [?assertMatch({ok, _}, hstreamdb:hrecord_encode(Row)) || Row <- [Untyped, Plain, Native, Elixir, Labelled]],
+    [?assertMatch({ok, _}, hstreamdb:hrecord_encode(Row)) || Row <- [Untyped, Native, Elixir, Labelled]],
     Missed = [
         {Field, Parameter, Found}
-     || Row <- [Untyped, Plain, Native, Elixir, Direct, Labelled],
+     || Row <- [Untyped, Native, Elixir, Direct, Labelled],
         {Field, Parameter} <- maps:to_list(Row),
-        Found <- [hstreamdb:select_all(Client, ["SELECT 1 AS n FROM `", Name, "` WHERE ", Field, " = $1"], [Parameter])],
+        Found <- [hstreamdb_queue:rows(hstreamdb:execute(Client, ["SELECT 1 AS n FROM `", Name, "` WHERE ", Field, " = $1"], [Parameter]))],
         Found =/= {ok, [#{<<"n">> => 1}]}
     ],
     ?assertEqual([], Missed),
@@ -189,7 +189,7 @@ naive(Url) ->
     Naive = Date#{hour => 13, minute => 0, second => 5, microsecond => {120000, 6}},
     [{ok, _} = hstreamdb:append_many(Client, Name, [{"", #{t => Naive}}], #{codec => Codec}) || Codec <- [undefined, structured]],
     Sql = ["SELECT COUNT(*) AS n FROM `", Name, "` WHERE t = $1"],
-    ?assertEqual({ok, [#{<<"n">> => 2}]}, hstreamdb:select_all(Client, Sql, [Naive#{microsecond := {120000, 3}}])),
+    ?assertEqual({ok, [#{<<"n">> => 2}]}, hstreamdb_queue:rows(hstreamdb:execute(Client, Sql, [Naive#{microsecond := {120000, 3}}]))),
     finish(Queue).
 
 changed(Url) ->
@@ -229,20 +229,20 @@ nested_struct(Url) ->
     #{client := Client, name := Name} = Queue = new(Url, #{}),
     Events = [maps:merge(?CREATED, #{id => 7})],
     {ok, _} = hstreamdb:append_many(Client, Name, [{"", #{events => Events}}], #{codec => #{events => [?CREATED]}}),
-    ?assertMatch({ok, [_]}, hstreamdb:select_all(Client, ["SELECT 1 AS n FROM `", Name, "` WHERE events = $1"], [Events])),
+    ?assertMatch({ok, [_]}, hstreamdb_queue:rows(hstreamdb:execute(Client, ["SELECT 1 AS n FROM `", Name, "` WHERE events = $1"], [Events]))),
     finish(Queue).
 
 misplaced(Url) ->
     #{client := Client, name := Name} = Queue = new(Url, #{}),
-    Select = fun(Sql, Given) -> hstreamdb:select_all(Client, ["SELECT ", Sql, " AS a"], Given) end,
+    Select = fun(Sql, Given) -> hstreamdb_queue:rows(hstreamdb:execute(Client, ["SELECT ", Sql, " AS a"], Given)) end,
     ?assertEqual({ok, [#{<<"a">> => nil}]}, Select("NULL", [{native, elixir}])),
     ?assertEqual({ok, [#{<<"a">> => ?AT}]}, Select("$at", #{at => ?AT, native => true})),
     ?assertEqual({ok, [#{<<"a">> => true}]}, Select("$native", #{native => true})),
     ?assertEqual({ok, [#{<<"a">> => 1}]}, Select("1", nil)),
-    {ok, _} = hstreamdb:execute_query(Client, ["INSERT INTO `", Name, "` (a) VALUES ($1)"], [5]),
+    {ok, _} = hstreamdb:execute(Client, ["INSERT INTO `", Name, "` (a) VALUES ($1)"], [5]),
     ?assertEqual([{ok, #{<<"a">> => 5}}], lists:map(fun hstreamdb:value/1, read(Queue, Name, 1))),
-    Day = hstreamdb:execute_query(Client, "SELECT DATE '2026-01-31' AS a, 7 AS b", [{native, true}, {params, nil}]),
-    ?assertEqual({ok, [#{<<"SELECTVIEW">> => #{<<"a">> => {date, {2026, 1, 31}}, <<"b">> => 7}}]}, Day),
+    Day = hstreamdb:execute(Client, "SELECT DATE '2026-01-31' AS a, 7 AS b", [{native, true}, {params, nil}]),
+    ?assertEqual({ok, [#{<<"a">> => {date, {2026, 1, 31}}, <<"b">> => 7}]}, hstreamdb_queue:rows(Day)),
     {ok, Producer} = hstreamdb:producer(Client, Name),
     ?assertMatch({ok, [_]}, hstreamdb:append_many(Producer, [{"k", "x"}], [])),
     finish(Queue).

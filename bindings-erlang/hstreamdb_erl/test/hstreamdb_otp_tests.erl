@@ -35,7 +35,7 @@ otp_test_() ->
                     {"calls to a producer that is not open fail after its timeout", fun not_open/1},
                     {"a producer crash does not restart its siblings", fun crash_of_one/1},
                     {"a handler gets records and its batch is acknowledged", fun handler/1},
-                    {"a crashed handler is started again and gets its batch", fun crashed_handler/1},
+                    {"with on_crash set to exit, a crashed handler is started again and gets its batch", fun crashed_handler/1},
                     {"batches are delivered on demand", fun demand/1},
                     {"a batch in a dead process goes to another consumer", fun dead_mailbox/1},
                     {"a timed-out await leaves no message and loses no result", fun timeouts/1},
@@ -55,7 +55,7 @@ fresh(Server) ->
     Name = hstreamdb_server:unique("otp"),
     {ok, Client} = hstreamdb:connect(hstreamdb_server:url(Server)),
     ok = hstreamdb:create_stream(Client, Name),
-    ok = hstreamdb:create_subscription(Client, Name, Name, #{offset => earliest, redeliver_on_disconnect => true}),
+    ok = hstreamdb:create_subscription(Client, Name, Name, #{redeliver_on_disconnect => true}),
     {Client, Name}.
 
 supervise(Server, Name, More) ->
@@ -151,7 +151,7 @@ handler(Server) ->
 
 crashed_handler(Server) ->
     {Client, Name} = fresh(Server),
-    {ok, Supervisor} = hstreamdb_test_sup:start_link([consumer(Client, Name, #{})]),
+    {ok, Supervisor} = hstreamdb_test_sup:start_link([consumer(Client, Name, #{on_crash => exit})]),
     {ok, _} = hstreamdb:append_many(Client, Name, [{"k", "crash"}]),
     {handled, First, _} = ?assertReceive({handled, _, [<<"crash">>]}),
     ?assertReceive({terminate, First, _}),

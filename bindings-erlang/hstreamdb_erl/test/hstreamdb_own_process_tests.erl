@@ -23,7 +23,7 @@ own_process_test_() ->
         {"the state outlasts calls and time limits", fun state/1},
         {"a call can pause its consumer, and ends if that is killed", fun owner/1},
         {"a stage of Broadway gets the result or the crash", fun broadway/1},
-        {"auto applies to job queues, and is the default of edition 2028", fun chosen/1},
+        {"auto applies to job queues, and is the default", fun chosen/1},
         {"with auto, a crashed task fails only its job", fun crashed_job/1},
         {"with auto, a time limit kills only the call, and the state outlasts it", fun overdue_job/1},
         {"a supervisor's shutdown lets a job finish", fun finished_job/1},
@@ -35,7 +35,8 @@ crash_of_task() ->
     timer:sleep(infinity).
 
 linked_crash(Url) ->
-    Queue = new(Url, #{max_deliveries => 2}),
+    %% A shared subscription holds no key, so each failure uses an attempt.
+    Queue = new(Url, #{max_deliveries => 2, shared => true, backoff_base_ms => 1}),
     append(Queue, [<<"a">>]),
     Process = start(Queue, #{own_process => true}, fun(_) -> crash_of_task() end),
     ?assertEqual([{<<"a">>, <<"exit:on_purpose">>}], dead_letters(Queue, 1)),
@@ -116,16 +117,15 @@ chosen(Url) ->
         stop(Process, Queue),
         Call =/= Process
     end,
-    ?assert(IsOwn(jobs(Url, #{edition => 2028}), #{})),
+    ?assert(IsOwn(jobs(Url, #{}), #{})),
     ?assert(IsOwn(jobs(Url, #{}), #{own_process => auto})),
-    ?assertNot(IsOwn(jobs(Url, #{edition => 2027}), #{})),
-    ?assertNot(IsOwn(jobs(Url, #{edition => 2028}), #{own_process => false})),
-    ?assertNot(IsOwn(hstreamdb_queue:new(Url, #{edition => 2028}, #{}), #{})).
+    ?assertNot(IsOwn(jobs(Url, #{}), #{own_process => false})),
+    ?assertNot(IsOwn(hstreamdb_queue:new(Url, #{}), #{})).
 
 crashed_job(Url) ->
     [
         begin
-            Queue = jobs(Url, #{edition => 2028}),
+            Queue = jobs(Url, #{}),
             append(Queue, [<<"a">>]),
             Process = start(Queue, #{handler => Handling}, fun(_) -> crash_of_task() end),
             ?assertEqual([{<<"a">>, <<"exit:on_purpose">>}], dead_letters(Queue, 1)),
@@ -135,7 +135,7 @@ crashed_job(Url) ->
     ].
 
 overdue_job(Url) ->
-    Queue = jobs(Url, #{edition => 2028}),
+    Queue = jobs(Url, #{}),
     append(Queue, [<<"a">>, <<"hang">>, <<"b">>]),
     %% `call_timeout_ms' would add a worker.
     Handling = #{batch_max_records => 1, max_ack_extension_ms => 1000, on_failure => fun(#{kind := timeout}) -> reject end},
@@ -146,7 +146,7 @@ overdue_job(Url) ->
 
 finished_job(Url) ->
     Test = self(),
-    #{client := Client, name := Name} = Queue = jobs(Url, #{edition => 2028}),
+    #{client := Client, name := Name} = Queue = jobs(Url, #{}),
     append(Queue, [<<"a">>, <<"b">>]),
     Job = fun(_) ->
         Test ! {call, self()},
@@ -177,7 +177,7 @@ await_stopping(Owner) ->
 
 killed_job(Url) ->
     Test = self(),
-    Queue = jobs(Url, #{edition => 2028}),
+    Queue = jobs(Url, #{}),
     append(Queue, [<<"a">>]),
     Process = start(Queue, #{close_ms => 400}, fun(_) -> Test ! {call, self()}, timer:sleep(infinity) end),
     Monitor = monitor(process, await(call)),

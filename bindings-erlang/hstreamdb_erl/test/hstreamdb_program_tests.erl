@@ -17,7 +17,7 @@ program_test_() ->
             printed(Url, raise, "failed on record .* error: bad key: price.* in call from hstreamdb_program_tests:fail/1")
         end},
         {"a batch handler's exception is printed with its stack trace", fun(Url) ->
-            printed(Url, crash, "badkey,price.*hstreamdb_program_tests,fail,1")
+            printed(Url, crash, "failed on the batch .* error: bad key: price.* in call from hstreamdb_program_tests:fail/1")
         end},
         {"a returned error is printed", fun(Url) -> printed(Url, return, "failed on record .*no price") end},
         {"SIGTERM waits for the handler of a supervised consumer", fun(Url) -> terminated(Url, supervised) end},

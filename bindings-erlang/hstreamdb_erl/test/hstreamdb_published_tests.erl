@@ -21,10 +21,13 @@ published_test_() ->
         end,
         fun(Server) ->
             [
-                {timeout, ?TEST_SECS, {Name, fun() -> Test(Server) end}}
+                {timeout, ?TEST_SECS, {spawn, {Name, fun() -> Test(Server) end}}}
              || {Name, Test} <- [
                     {"the calls of the EMQX bridge", fun bridge/1},
                     {"clients", fun clients/1},
+                    {"only the upstream call refuses a stream that exists", fun existing/1},
+                    {"single calls fail promptly without a server", fun outage/1},
+                    {"an Elixir program gets no advice about Erlang's values", fun in_elixir/1},
                     {"producers", fun producers/1},
                     {"a producer takes records before there is a server", fun early_records/1},
                     {"readers of a key", fun readers/1},
@@ -93,7 +96,6 @@ results(Stream, Left) ->
 
 clients(Server) ->
     {Client, Stream} = stream(Server),
-    {error, {already_exists, _}} = hstreamdb_client:create_stream(Client, Stream, 1, ?DAY, 2),
     {ok, [#{shardId := Shard, startHashRangeKey := <<"0">>}, _]} = hstreamdb_client:list_shards(Client, Stream),
     {ok, {<<"127.0.0.1">>, Port}} = hstreamdb_client:lookup_shard(Client, Shard),
     ?assert(is_integer(Port)),
@@ -123,6 +125,41 @@ clients(Server) ->
     end,
     hstreamdb_server:eventually(fun() -> error =:= hstreamdb_names:find({hstreamdb_client, reaped}) end),
     ?assertMatch({error, _}, hstreamdb_client:start(#{url => "#badurl#"})).
+
+existing(Server) ->
+    {Client, Stream} = stream(Server),
+    ?assertMatch({error, {already_exists, _}}, hstreamdb_client:create_stream(Client, Stream, 1, ?DAY, 2)),
+    ?assertEqual(ok, hstreamdb:create_stream(Client, Stream)),
+    ?assertMatch({ok, #{backlog_duration_secs := ?DAY}}, hstreamdb:get_stream(Client, Stream)).
+
+%% The calls of the module `hstreamdb' wait for a server for at least a minute.
+outage(_Shared) ->
+    Server = hstreamdb_server:start(),
+    {Client, Stream} = stream(Server),
+    hstreamdb_server:stop(Server),
+    Request = #{stream_name => Stream, records => [#{header => #{flag => 1, key => "k"}, payload => <<"x">>}]},
+    Append = fun() -> hstreamdb_client:append(Client, Request) end,
+    Read = fun() -> hstreamdb_client:fold_key_read_gstream(Client, Stream, "k", #{}, fun(_, Acc) -> Acc end, []) end,
+    [?assertMatch({Micros, {error, {unavailable, _}}} when Micros < 45000000, timer:tc(Call)) || Call <- [Append, Read]],
+    ok = hstreamdb_client:stop(Client).
+
+in_elixir(Server) ->
+    {ok, elixir, Code} = compile:forms([{attribute, 1, module, elixir}]),
+    {module, _} = code:load_binary(elixir, "", Code),
+    ok = logger:add_handler(?MODULE, hstreamdb_test_log, #{config => self()}),
+    Warns = fun(Connect) ->
+        {ok, Client} = Connect(),
+        ok = hstreamdb:close(Client),
+        %% The calling process runs the log handler.
+        receive
+            #{msg := {string, "this client returns Erlang's values" ++ _}} -> true
+        after 0 -> false
+        end
+    end,
+    ?assertNot(Warns(fun() -> hstreamdb:start_client(options(Server)) end)),
+    ?assert(Warns(fun() -> hstreamdb:connect(hstreamdb_server:url(Server)) end)),
+    ok = logger:remove_handler(?MODULE),
+    true = code:delete(elixir).
 
 producers(Server) ->
     {Client, Stream} = stream(Server),

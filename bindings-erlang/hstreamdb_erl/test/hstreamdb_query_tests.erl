@@ -1,4 +1,4 @@
-%% Tests the values, warnings and lifetime of queries. The conformance scenarios cover plain rows.
+%% Tests the values, warnings and lifetime of queries. The conformance scenarios cover ordinary rows.
 -module(hstreamdb_query_tests).
 
 -include_lib("eunit/include/eunit.hrl").
@@ -8,7 +8,7 @@
 
 query_test_() ->
     Tests = [
-        {"values come back native or plain", fun values/1},
+        {"values come back with their types", fun values/1},
         {"Elixir structs are parameters", fun structs/1},
         {"an error names the parameter or option", fun refusals/1},
         {"a charlist parameter is logged, unless the statement expects an array", fun charlist/1},
@@ -27,36 +27,36 @@ with_client(Url, Test) ->
     Test(Client),
     ok = hstreamdb:close(Client).
 
-echo(Client, Value, Native) ->
-    {ok, [#{<<"v">> := Echoed}]} = hstreamdb:query_all(Client, "SELECT $v AS v", #{v => Value}, #{native => Native}),
+echo(Client, Value) ->
+    {ok, [#{<<"v">> := Echoed}]} = hstreamdb:query_all(Client, "SELECT $v AS v", #{v => Value}),
     Echoed.
 
 values(Client) ->
     [
-        ?assertEqual({Value, Plain}, {echo(Client, Value, true), echo(Client, Value, false)})
-     || {Value, Plain} <- [
-            {undefined, undefined},
-            {true, true},
-            {-(1 bsl 63), -(1 bsl 63)},
-            {2.5, 2.5},
-            {<<"it's">>, <<"it's">>},
-            {{bytes, <<0, 255>>}, <<"AP8=">>},
-            {{decimal, <<"-12.50">>}, -12.5},
-            {{time, {3, 4, 5.123456}}, <<"03:04:05.123456">>},
-            {{timestamp, ?NOON}, <<"2026-01-02T12:00:00Z">>},
-            {{interval, {1, 2, 3000000}}, <<"P1M2DT3S">>},
-            {[#{<<"$ref">> => {date, {2026, 1, 2}}}], [#{<<"$ref">> => <<"2026-01-02">>}]}
+        ?assertEqual(Value, echo(Client, Value))
+     || Value <- [
+            undefined,
+            true,
+            -(1 bsl 63),
+            2.5,
+            <<"it's">>,
+            {bytes, <<0, 255>>},
+            {decimal, <<"-12.50">>},
+            {time, {3, 4, 5.123456}},
+            {timestamp, ?NOON},
+            {interval, {1, 2, 3000000}},
+            [#{<<"$ref">> => {date, {2026, 1, 2}}}]
         ]
     ],
     Deep = lists:foldl(fun(_, Inner) -> #{<<"a">> => [Inner]} end, 1, lists:seq(1, 12)),
-    ?assertEqual(Deep, echo(Client, Deep, true)),
-    ?assertEqual({timestamp, ?NOON}, echo(Client, ?NOON, true)),
-    ?assertEqual({decimal, integer_to_binary(1 bsl 80)}, echo(Client, 1 bsl 80, true)).
+    ?assertEqual(Deep, echo(Client, Deep)),
+    ?assertEqual({timestamp, ?NOON}, echo(Client, ?NOON)),
+    ?assertEqual({decimal, integer_to_binary(1 bsl 80)}, echo(Client, 1 bsl 80)).
 
 structs(Client) ->
     Noon = #{year => 2026, month => 1, day => 2, hour => 12, minute => 0, second => 0, microsecond => {0, 0}},
     [
-        ?assertEqual(Expected, echo(Client, Fields#{'__struct__' => Name, calendar => 'Elixir.Calendar.ISO'}, true))
+        ?assertEqual(Expected, echo(Client, Fields#{'__struct__' => Name, calendar => 'Elixir.Calendar.ISO'}))
      || {Name, Fields, Expected} <- [
             {'Elixir.Date', Noon, {date, {2026, 1, 2}}},
             {'Elixir.Time', Noon, {time, {12, 0, 0}}},
@@ -80,7 +80,8 @@ refusals(Client) ->
     ],
     refused("a list or a map", hstreamdb:query(Client, "SELECT $1", 1)),
     refused("unknown option nativ", hstreamdb:query(Client, "SELECT 1", [], #{nativ => true})),
-    refused("takes a boolean", hstreamdb:query(Client, "SELECT 1", [], #{native => yes})),
+    refused("takes true or elixir", hstreamdb:query(Client, "SELECT 1", [], #{native => false})),
+    refused("takes true or elixir", hstreamdb:execute(Client, "SELECT 1", #{native => false})),
     ok = hstreamdb:create_stream(Client, "endless", #{}),
     refused("no last row", hstreamdb:query_all(Client, "SELECT * FROM endless")),
     ?assertEqual(ok, hstreamdb:delete_stream(Client, "endless")).
@@ -101,7 +102,7 @@ charlist(Client) ->
     end,
     ok = hstreamdb:create_stream(Client, "drinks", #{}),
     ?assert(Warns(execute, "SELECT $1 AS a, $2 AS b", [1, "tea"])),
-    ?assert(Warns(execute_query, "INSERT INTO drinks (name) VALUES ($name);", #{name => "tea"})),
+    ?assert(Warns(execute, "INSERT INTO drinks (name) VALUES ($name);", #{name => "tea"})),
     ?assertNot(Warns(execute, "SELECT $1 AS a, $2 AS b, $3 AS c", [<<"tea">>, [], [1, 2]])),
     ?assertNot(Warns(execute, "SELECT 101 = ANY($1) AS a", [[101, 102]])),
     ?assertNot(Warns(execute, "SELECT $1::int[] AS a", [[101, 102]])),
@@ -109,10 +110,10 @@ charlist(Client) ->
 
 result_record(Client) ->
     ok = hstreamdb:create_stream(Client, "days", #{}),
-    {ok, _} = hstreamdb:execute_query(Client, "INSERT INTO days (day) VALUES (DATE '2026-01-02');"),
+    {ok, _} = hstreamdb:execute(Client, "INSERT INTO days (day) VALUES (DATE '2026-01-02');"),
     {ok, Reader} = hstreamdb:stream_reader(Client, "days", #{}),
     {ok, [Record]} = hstreamdb:read(Reader, infinity),
-    ?assertEqual({ok, #{<<"day">> => {date, {2026, 1, 2}}}}, hstreamdb:record_to_row(Record, #{native => true})),
+    ?assertEqual({ok, #{<<"day">> => {date, {2026, 1, 2}}}}, hstreamdb:record_to_row(Record)),
     ?assertMatch({error, #{kind := codec}}, hstreamdb:record_to_row(Record#{kind := raw})).
 
 warnings(Client) ->
@@ -127,7 +128,7 @@ warnings(Client) ->
     end,
     ok = logger:remove_handler(?MODULE),
     ok = hstreamdb:close_query(Rows),
-    {ok, _} = hstreamdb:execute_query(Client, "CREATE VIEW zero AS SELECT SUM(n) AS n FROM dropped;"),
+    {ok, _} = hstreamdb:execute(Client, "CREATE VIEW zero AS SELECT SUM(n) AS n FROM dropped;"),
     {ok, _} = hstreamdb:append_many(Client, "dropped", [{nil, #{n => 0}}]),
     Count = counters:new(1, []),
     Options = #{on_warning => fun(#{rows := 1}) -> counters:add(Count, 1, 1) end},

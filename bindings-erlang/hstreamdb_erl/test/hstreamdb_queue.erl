@@ -5,7 +5,7 @@
 
 -include("hstreamdb_deadlines.hrl").
 
--export([suite/1, new/2, new/3, jobs/2, append/2, start/3, finish/1, await/1, assert_quiet/1, read/3, dead_letters/2]).
+-export([suite/1, new/2, new/3, jobs/2, append/2, start/3, finish/1, await/1, assert_quiet/1, read/3, dead_letters/2, rows/1]).
 -export([init/1, handle_record/2]).
 
 init(Function) -> {ok, Function}.
@@ -41,7 +41,7 @@ new(Url, ClientOptions, Settings) ->
     [Name, Dead] = [list_to_binary(hstreamdb_server:unique(Prefix)) || Prefix <- ["queue", "dead"]],
     {ok, Client} = hstreamdb:connect(Url, ClientOptions),
     [ok = hstreamdb:create_stream(Client, Stream) || Stream <- [Name, Dead]],
-    Defaults = #{offset => earliest, max_deliveries => 5, dead_letter_stream => Dead},
+    Defaults = #{max_deliveries => 5, dead_letter_stream => Dead},
     ok = hstreamdb:create_subscription(Client, Name, Name, maps:merge(Defaults, Settings)),
     #{client => Client, name => Name, dead => Dead}.
 
@@ -97,3 +97,7 @@ dead_letters(#{dead := Dead} = Queue, Count) ->
         {Payload, maps:get(<<"dead-letter-reason">>, Attributes, none)}
      || #{payload := Payload, attributes := Attributes} <- read(Queue, Dead, Count)
     ]).
+
+%% Returns the rows of a result of `hstreamdb:execute/4'.
+rows({ok, #{rows := Rows}}) -> {ok, Rows};
+rows({error, _} = Error) -> Error.

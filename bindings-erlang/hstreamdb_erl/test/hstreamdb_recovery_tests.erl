@@ -70,7 +70,7 @@ at_once(Url) ->
     lists:foreach(Restart, Restarts),
     Appender ! stop,
     Count = await(count),
-    ?assertEqual({ok, [#{<<"n">> => 1}]}, hstreamdb:select_all(Db, "SELECT 1 AS n")),
+    ?assertMatch({ok, #{rows := [#{<<"n">> := 1}]}}, hstreamdb:execute(Db, "SELECT 1 AS n")),
     ?assertEqual(Count, length(read(Queue, Name, Count))),
     ok = gen_server:stop(Supervisor),
     ?assertExit({noproc, _}, hstreamdb:flush(Producer)),

@@ -141,5 +141,5 @@ costs(Client) ->
     %% A list cell, a map, an id and a payload of 59 bytes take 26 words. A map with its own keys takes 7 more.
     ?assertMatch(Words when Words < 28, erts_debug:size(read(Reader, ?RECORDS + 1)) / ?RECORDS),
     %% Without shared names, a row would take 3 more words for each of its four fields.
-    {ok, Rows} = hstreamdb:select_all(Client, "SELECT id, user, price, paid FROM costs"),
+    {ok, #{rows := Rows}} = hstreamdb:execute(Client, "SELECT id, user, price, paid FROM costs"),
     ?assertMatch(Words when Words < 22, erts_debug:size(Rows) / ?RECORDS).

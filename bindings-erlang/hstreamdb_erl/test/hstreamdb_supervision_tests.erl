@@ -54,7 +54,7 @@ create(Client, Name) ->
     subscription(Client, Name).
 
 subscription(Client, Name) ->
-    ok = hstreamdb:create_subscription(Client, Name, Name, #{offset => earliest, redeliver_on_disconnect => true}).
+    ok = hstreamdb:create_subscription(Client, Name, Name, #{redeliver_on_disconnect => true}).
 
 connection(Server) -> hstreamdb_connection:child_spec(#{name => db, url => hstreamdb_server:url(Server)}).
 

@@ -138,9 +138,9 @@ nothing(Url) ->
     ok = hstreamdb:close(Client).
 
 lists_and_maps(Url) ->
-    Silent = ["hstream://", hstreamdb_server:silent()],
-    Options = #{urls => [Silent, Url], metadata => #{"x-team" => <<"blue">>, x_more => "1"}},
-    {ok, Client} = hstreamdb:connect(Silent, Options),
+    <<"hstream://", Host/binary>> = Url,
+    Options = #{metadata => #{"x-team" => <<"blue">>, x_more => "1"}},
+    {ok, Client} = hstreamdb:connect(["hstream://", hstreamdb_server:silent(), ",", Host], Options),
     ok = hstreamdb:close(Client),
     Wrong = hstreamdb:connect(Url, #{metadata => #{"x team" => "blue"}}),
     ?assertMatch({error, #{kind := invalid_argument}}, Wrong),
@@ -349,5 +349,5 @@ fresh(Url, Shards) ->
     Stream = "stream-" ++ Unique,
     Subscription = "subscription-" ++ Unique,
     ok = hstreamdb:create_stream(Client, Stream, #{shard_count => Shards}),
-    ok = hstreamdb:create_subscription(Client, Subscription, Stream, #{offset => earliest}),
+    ok = hstreamdb:create_subscription(Client, Subscription, Stream),
     {Client, Stream, Subscription}.

@@ -21,16 +21,16 @@ values_keep_their_content_test() ->
     [
         ?assertEqual(Expected, stored(Value))
      || {Value, Expected} <- [
-            {struct("Date", ?DATE), <<"2026-01-02">>},
-            {struct("Time", maps:merge(?TIME, #{microsecond => {0, 0}})), <<"03:04:05">>},
+            {struct("Date", ?DATE), #{<<"$date">> => <<"2026-01-02">>}},
+            {struct("Time", maps:merge(?TIME, #{microsecond => {0, 0}})), #{<<"$time">> => <<"03:04:05">>}},
             {struct("NaiveDateTime", maps:merge(?DATE, ?TIME)), <<"2026-01-02T03:04:05.060">>},
-            {date_time(0, 0), <<"2026-01-02T03:04:05.060Z">>},
-            {date_time(-12600, 3600), <<"2026-01-02T03:04:05.060-02:30">>},
-            {struct("Decimal", #{sign => -1, coef => 1050, exp => -3}), <<"-1.050">>},
+            {date_time(0, 0), #{<<"$timestamp">> => <<"2026-01-02T03:04:05.060Z">>}},
+            {date_time(-12600, 3600), #{<<"$timestamp">> => <<"2026-01-02T05:34:05.060Z">>}},
+            {struct("Decimal", #{sign => -1, coef => 1050, exp => -3}), #{<<"$numberDecimal">> => <<"-1.050">>}},
             {struct("MapSet", #{map => #{7 => []}}), [7]},
             {struct("User", #{id => 1}), #{<<"__struct__">> => <<"Elixir.User">>, <<"id">> => 1}},
             {#{nil => nil, 1 => ok}, #{<<"nil">> => undefined, <<"1">> => <<"ok">>}},
-            {9007199254740993, <<"9007199254740993">>}
+            {9007199254740993, #{<<"$numberLong">> => <<"9007199254740993">>}}
         ]
     ].
 

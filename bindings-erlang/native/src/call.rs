@@ -4,7 +4,6 @@ use crate::{
     client::ClientResource,
     errors::error_term,
     options::whole,
-    parameters::Given,
     reply::start,
     value::{value_from, value_term},
 };
@@ -27,13 +26,8 @@ fn call<'a>(
 ) -> NifResult<Term<'a>> {
     let name = name.to_term(env).atom_to_string()?;
     let mut given = Vec::with_capacity(arguments.len());
-    let mut parameters = None;
     for (argument, term) in arguments {
         let Ok(Value::Text(argument)) = value_from(argument) else { return Err(rustler::Error::BadArg) };
-        if argument == "params" {
-            parameters = Some(Given::of(term));
-            continue;
-        }
         match value_from(term) {
             Ok(options) if argument == "options" => given.push((argument, whole(options))),
             Ok(value) => given.push((argument, value)),
@@ -41,17 +35,9 @@ fn call<'a>(
         }
     }
     let timeout = (total_ms > 0).then(|| Duration::from_millis(total_ms));
-    let client = client.0.clone();
-    let call = match parameters {
-        // Parameters are encoded on the runtime.
-        Some(parameters) => Box::pin(async move {
-            given.push(("params".to_owned(), parameters.encode()?.into()));
-            client.prepare_call(timeout, &name, given)?.await
-        }),
-        None => match client.prepare_call(timeout, &name, given) {
-            Ok(call) => call,
-            Err(error) => return Ok(error_term(env, &error)),
-        },
+    let call = match client.0.prepare_call(timeout, &name, given) {
+        Ok(call) => call,
+        Err(error) => return Ok(error_term(env, &error)),
     };
     Ok(start(env, call, |env, answer| match answer {
         Value::Null => atoms::ok().encode(env),

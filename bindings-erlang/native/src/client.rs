@@ -13,44 +13,47 @@ use crate::{
 };
 use hstreamdb::{
     Client, ClientEvent, Events,
-    bindings::{
-        Value,
-        edition::{Edition, Scope},
-        is_native,
-    },
+    bindings::{self, Value, with_language},
 };
 use rustler::{Atom, Encoder, Env, Resource, ResourceArc, Term};
 use std::time::Duration;
 
 mod atoms {
-    rustler::atoms! { ok, native, elixir, elixir_nil, nil, undefined, yes = "true", no = "false" }
+    rustler::atoms! { ok, native, elixir, nil, undefined }
 }
 
-/// A client on the Erlang heap, its options `tracing` and `native`, and the default of its consumers' `own_process`.
-pub struct ClientResource(pub Client, bool, pub Native, Atom);
+/// A client on the Erlang heap, and its options `tracing` and `native`.
+pub struct ClientResource(pub Client, bool, pub Native);
 
 /// The form of a client's values.
 #[derive(Clone, Copy)]
-pub struct Native {
-    /// The option `native`, unless it is false.
-    option: Option<Atom>,
-    /// The atom for an absent value: `undefined`, or `nil` with `elixir_nil`.
-    pub absent: Atom,
+pub enum Native {
+    Erlang,
+    Elixir,
 }
 
 impl Native {
-    /// The pairs that the client's records get.
-    pub fn pairs(self, env: Env<'_>) -> [Option<(Atom, Term<'_>)>; 2] {
-        let native = self.option.map(|value| (atoms::native(), value.encode(env)));
-        let has_nil = self.absent == atoms::nil();
-        [native, has_nil.then(|| (atoms::elixir_nil(), true.encode(env)))]
+    /// The atom for an absent value.
+    pub fn absent(self) -> Atom {
+        match self {
+            Native::Erlang => atoms::undefined(),
+            Native::Elixir => atoms::nil(),
+        }
+    }
+
+    /// The pair that the client's records get.
+    pub fn pair(self, env: Env<'_>) -> Option<(Atom, Term<'_>)> {
+        match self {
+            Native::Erlang => None,
+            Native::Elixir => Some((atoms::native(), atoms::elixir().encode(env))),
+        }
     }
 }
 
 #[rustler::resource_impl]
 impl Resource for ClientResource {}
 
-/// `tokens`, `names` and `events` are processes, or `undefined`. `flags` is `{Tracing, IsElixir, Absent, OwnProcess}`.
+/// `tokens`, `names` and `events` are processes, or `undefined`. `flags` is `{Tracing, IsElixir}`.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn connect<'a>(
     env: Env<'a>,
@@ -59,15 +62,16 @@ fn connect<'a>(
     tokens: Term<'a>,
     names: Term<'a>,
     events: Term<'a>,
-    flags: (bool, bool, Atom, Atom),
+    flags: (bool, bool),
 ) -> Term<'a> {
-    let (tracing, is_elixir, absent, own_process) = flags;
+    let (tracing, is_elixir) = flags;
+    let native = if is_elixir { Native::Elixir } else { Native::Erlang };
     let options = options_from(options);
     let tokens = ListenerSender::from_term(tokens);
     let names = ListenerSender::from_term(names);
     let events = ListenerSender::from_term(events);
     let connect = async move {
-        let mut builder = Client::builder().url(url).set("user_agent_lang", "erlang")?;
+        let mut builder = with_language(Client::builder().url(url), "erlang");
         if let Some(tokens) = tokens {
             builder = provide_tokens(builder, tokens);
         }
@@ -82,9 +86,7 @@ fn connect<'a>(
         Ok(client)
     };
     start(env, connect, move |env, client| {
-        let option = is_native(&client).then(|| if is_elixir { atoms::elixir() } else { atoms::yes() });
-        let native = Native { option, absent };
-        (atoms::ok(), ResourceArc::new(ClientResource(client, tracing, native, own_process))).encode(env)
+        (atoms::ok(), ResourceArc::new(ClientResource(client, tracing, native))).encode(env)
     })
 }
 
@@ -113,28 +115,17 @@ fn is_tracing(client: ResourceArc<ClientResource>) -> bool {
     client.1
 }
 
+/// Returns a client with the same connections, whose first appends and openings fail promptly without a server.
 #[rustler::nif]
-fn native_option(client: ResourceArc<ClientResource>) -> Atom {
-    client.2.option.unwrap_or_else(atoms::no)
-}
-
-#[rustler::nif]
-fn own_process_default(client: ResourceArc<ClientResource>) -> Atom {
-    client.3
-}
-
-/// Returns the value that the edition of this year gives to an option of this binding, or `nil`.
-#[rustler::nif]
-fn edition_value(year: &str, option: &str) -> Option<&'static str> {
-    let edition: Edition = year.parse().ok()?;
-    edition.values(Scope::Erlang).find(|(name, _)| *name == option).map(|(_, value)| value)
+fn upstream_client(env: Env<'_>, client: ResourceArc<ClientResource>) -> Term<'_> {
+    ResourceArc::new(ClientResource(bindings::upstream_client(&client.0), client.1, client.2)).encode(env)
 }
 
 /// Returns the atom for an absent value of a client, or of its producer, receipt, consumer or reader.
 #[rustler::nif]
 fn absent_atom(handle: Term<'_>) -> Atom {
     if let Ok(client) = handle.decode::<ResourceArc<ClientResource>>() {
-        client.2.absent
+        client.2.absent()
     } else if let Ok(producer) = handle.decode::<ResourceArc<ProducerResource>>() {
         producer.absent
     } else if let Ok(receipt) = handle.decode::<ResourceArc<Pending>>() {
@@ -142,9 +133,9 @@ fn absent_atom(handle: Term<'_>) -> Atom {
     } else if let Ok(consumer) = handle.decode::<ResourceArc<ConsumerResource>>() {
         consumer.absent
     } else if let Ok(reader) = handle.decode::<ResourceArc<ReaderResource>>() {
-        reader.1.absent
+        reader.1.absent()
     } else if let Ok(reader) = handle.decode::<ResourceArc<PolledResource>>() {
-        reader.1.absent
+        reader.1.absent()
     } else {
         atoms::undefined()
     }

@@ -137,17 +137,15 @@ impl Owner {
         let ids = batch.ids().get(part.clone()).unwrap_or_default().to_vec();
         let handle = ResourceArc::new(BatchResource { ids, delivery: bindings::delivery_number(batch) });
         let count = part.len();
-        let absent = self.native.absent;
+        let absent = self.native.absent();
         let deliveries = delivery_count(env, batch.delivery_count(), absent);
-        let [native, elixir_nil] = self.native.pairs(env);
         let last = last_attempt(env, batch.is_last_attempt());
         let codec = self.codec.as_ref().and_then(|codec| env.binary_to_term(codec));
         let shared = [
             Some(deliveries),
             Some(last),
             codec.map(|(codec, _)| (atoms::codec(), codec)),
-            native,
-            elixir_nil,
+            self.native.pair(env),
         ];
         let records = part_terms(env, batch, part, &shared);
         let pairs = [
@@ -177,7 +175,7 @@ impl Owner {
         self.notify(|env, consumer| {
             let reason = reason.map_or_else(
                 || atoms::normal().encode(env),
-                |error| error_map_with(env, error, self.native.absent),
+                |error| error_map_with(env, error, self.native.absent()),
             );
             (atoms::hstreamdb_closed(), consumer, reason).encode(env)
         });
@@ -284,7 +282,7 @@ where
         Ok(runtime) => runtime,
         Err(error) => return error_term(env, &error),
     };
-    let resource = ConsumerResource::owned_by(env, native.absent);
+    let resource = ConsumerResource::owned_by(env, native.absent());
     let (reply, tag) = Reply::new(env);
     let codec = (!codec.is_empty()).then(|| codec.into());
     let begun =
@@ -354,11 +352,6 @@ fn is_paused(consumer: ResourceArc<ConsumerResource>) -> bool {
 #[rustler::nif]
 fn is_job_queue(consumer: ResourceArc<ConsumerResource>) -> bool {
     consumer.get().is_ok_and(|consumer| handlers::is_job_queue(&consumer))
-}
-
-#[rustler::nif]
-fn nacks_by_default(consumer: ResourceArc<ConsumerResource>) -> bool {
-    consumer.get().is_ok_and(|consumer| handlers::nacks_by_default(&consumer))
 }
 
 /// Returns the delay from `nack_backoff_ms` after this many deliveries, or `nil` if the option is 0.

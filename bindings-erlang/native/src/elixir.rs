@@ -124,9 +124,3 @@ fn decimal(map: Term<'_>) -> Option<String> {
 pub fn is_huge_decimal(map: Term<'_>) -> bool {
     field(map, atoms::coef()).is_some_and(is_huge)
 }
-
-/// Whether the term is a `Decimal`, or a list that begins with one.
-pub fn holds_decimal(term: Term<'_>) -> bool {
-    let first = term.list_get_cell().map_or(term, |(head, _)| head);
-    field(first, atoms::struct_name()) == Some(atoms::decimal())
-}

@@ -34,7 +34,7 @@ fn hrecord_encode_small<'a>(env: Env<'a>, fields: Term<'a>) -> Term<'a> {
 /// Encodes a map as a structured record.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn hrecord_encode<'a>(env: Env<'a>, fields: Term<'a>) -> Term<'a> {
-    match payload_from(fields, false) {
+    match payload_from(fields) {
         Ok(record) => (atoms::ok(), binary_term(env, &record.payload)).encode(env),
         Err(error) => error_term(env, &error),
     }

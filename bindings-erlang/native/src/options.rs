@@ -1,10 +1,7 @@
 //! Converts option maps for the core.
 
 use crate::value::value_from;
-use hstreamdb::{
-    Error, ErrorKind, OptionValue, Result,
-    bindings::{OptionKind, Value, option_table},
-};
+use hstreamdb::{Error, ErrorKind, OptionValue, Result, bindings::Value};
 use rustler::Term;
 
 /// Options by name, or the error for an invalid value.
@@ -25,21 +22,14 @@ pub fn options_from(term: Term<'_>) -> ParsedOptions {
     pairs.into_iter().map(pair).collect()
 }
 
-/// Joins each string that was passed as a list of parts. Options of list type are unchanged.
+/// Joins each string that was passed as a list of parts.
 pub fn whole(options: Value) -> Value {
     let Value::Map(pairs) = options else { return options };
-    let pair = |(name, value): (Value, Value)| match (&name, value) {
-        (Value::Text(option), Value::List(parts)) if !is_list(option) => {
-            let value = joined(parts);
-            (name, value)
-        }
-        (_, value) => (name, value),
+    let pair = |(name, value): (Value, Value)| match value {
+        Value::List(parts) => (name, joined(parts)),
+        value => (name, value),
     };
     Value::Map(pairs.into_iter().map(pair).collect())
-}
-
-fn is_list(option: &str) -> bool {
-    option_table().iter().any(|row| row.name == option && matches!(row.kind, OptionKind::TextList))
 }
 
 fn joined(parts: Vec<Value>) -> Value {

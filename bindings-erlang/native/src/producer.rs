@@ -38,8 +38,6 @@ pub struct ProducerResource {
     /// Number of large appends in progress, which hold the producer's lock for a long time.
     large: AtomicUsize,
     unconfirmed: Unconfirmed,
-    /// The client's option `native`.
-    is_native: bool,
     /// The client's atom for an absent value.
     pub absent: Atom,
 }
@@ -84,12 +82,11 @@ fn producer<'a>(
     reports: Term<'a>,
     results: Term<'a>,
 ) -> Term<'a> {
-    let absent = client.2.absent;
+    let absent = client.2.absent();
     let client = client.0.clone();
     let options = options_from(options);
     let reports = ListenerSender::from_term(reports);
     let results = ListenerSender::of_all(results);
-    let is_native = bindings::is_native(&client);
     let build = async move {
         let mut builder = client.producer(&stream);
         if let Some(reports) = reports {
@@ -103,7 +100,6 @@ fn producer<'a>(
             results,
             large: AtomicUsize::new(0),
             unconfirmed: Unconfirmed::default(),
-            is_native,
             absent,
         };
         (atoms::ok(), ResourceArc::new(resource)).encode(env)
@@ -167,9 +163,7 @@ fn append_converted<'a>(
     annotations: Term<'a>,
     asks: bool,
 ) -> Term<'a> {
-    let batch = match batch_from(records, producer.is_native)
-        .and_then(|batch| with_annotations(batch, annotations))
-    {
+    let batch = match batch_from(records).and_then(|batch| with_annotations(batch, annotations)) {
         Ok(batch) => batch,
         Err(error) => return error_term(env, &error),
     };
@@ -256,8 +250,7 @@ fn append_batch<'a>(
     options: Term<'a>,
     timeout_ms: Option<u64>,
 ) -> Term<'a> {
-    let batch = batch_from(records, bindings::is_native(&client.0))
-        .and_then(|batch| with_annotations(batch, annotations));
+    let batch = batch_from(records).and_then(|batch| with_annotations(batch, annotations));
     let options = options_from(options);
     let client = client.0.clone();
     let append = async move {
@@ -272,7 +265,7 @@ fn append_batch<'a>(
 /// each record.
 #[rustler::nif(schedule = "DirtyCpu")]
 fn append_no_reply<'a>(env: Env<'a>, producer: ResourceArc<ProducerResource>, records: Term<'a>) -> Term<'a> {
-    match batch_from(records, producer.is_native) {
+    match batch_from(records) {
         Ok(batch) => post_no_reply(env, &producer, |done| {
             producer.post_large(|| post_batch(&producer.producer, batch, done))
         }),

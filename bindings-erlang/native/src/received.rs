@@ -27,7 +27,7 @@ const SHARED: usize = 8;
 pub fn records_term<'a>(env: Env<'a>, batch: &ReceivedBatch, native: Native) -> Term<'a> {
     match received_terms(env, batch, native) {
         Ok(records) => records.encode(env),
-        Err(error) => error_term_with(env, &error, native.absent),
+        Err(error) => error_term_with(env, &error, native.absent()),
     }
 }
 
@@ -36,7 +36,7 @@ pub fn records_term<'a>(env: Env<'a>, batch: &ReceivedBatch, native: Native) -> 
 /// # Errors
 /// `Codec` for a batch that cannot be decoded.
 pub fn received_terms<'a>(env: Env<'a>, batch: &ReceivedBatch, native: Native) -> Result<Vec<Term<'a>>> {
-    part_terms(env, batch, 0..batch.len(), &native.pairs(env))
+    part_terms(env, batch, 0..batch.len(), &[native.pair(env)])
 }
 
 /// Like [`received_terms`], for the records at some indexes. Each record also has the pairs of `shared`.

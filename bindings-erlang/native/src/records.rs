@@ -63,7 +63,7 @@ fn is_upstream_record(payload: Term<'_>) -> bool {
 
 /// Copies a list of `{Key, Payload}` and `{Key, Payload, Attributes}` into one buffer. A payload is a binary or a
 /// structured record: a map, `{json, Text}`, or the received form `{hrecord, Bytes}`.
-pub fn batch_from(term: Term<'_>, is_native: bool) -> Result<RecordBatch> {
+pub fn batch_from(term: Term<'_>) -> Result<RecordBatch> {
     let list: ListIterator<'_> = term.decode().map_err(|_| malformed("a list of records is expected"))?;
     let mut records = Vec::new();
     let mut bytes = 0;
@@ -76,7 +76,7 @@ pub fn batch_from(term: Term<'_>, is_native: bool) -> Result<RecordBatch> {
     for record in &records {
         match record {
             Ok((key, payload)) => batch.push(key_from(key)?, payload.as_slice()),
-            Err(record) => batch.push_record(&record_from(*record, is_native)?),
+            Err(record) => batch.push_record(&record_from(*record)?),
         }
     }
     Ok(batch)
@@ -100,7 +100,7 @@ pub fn with_annotations(mut batch: RecordBatch, annotations: Term<'_>) -> Result
     Ok(batch)
 }
 
-fn record_from(term: Term<'_>, is_native: bool) -> Result<Record> {
+fn record_from(term: Term<'_>) -> Result<Record> {
     let parts = get_tuple(term).unwrap_or_default();
     let (key, payload, attributes) = match parts.as_slice() {
         [key, payload] => (key, payload, None),
@@ -108,7 +108,7 @@ fn record_from(term: Term<'_>, is_native: bool) -> Result<Record> {
         _ => return Err(malformed("a record is a key, a payload and perhaps attributes")),
     };
     let key: Binary<'_> = key.decode().map_err(|_| malformed("a key is text"))?;
-    let mut record = payload_from(*payload, is_native)?.with_key(key_from(&key)?);
+    let mut record = payload_from(*payload)?.with_key(key_from(&key)?);
     if let Some(attributes) = attributes {
         record.attributes = attributes.decode().map_err(|_| malformed("attributes are pairs of texts"))?;
     }
@@ -116,7 +116,7 @@ fn record_from(term: Term<'_>, is_native: bool) -> Result<Record> {
 }
 
 /// Converts any payload that [`batch_from`] accepts.
-pub fn payload_from(term: Term<'_>, is_native: bool) -> Result<Record> {
+pub fn payload_from(term: Term<'_>) -> Result<Record> {
     if let Ok(payload) = term.decode::<Binary<'_>>() {
         return Ok(Record::raw(payload.as_slice().to_vec()));
     }
@@ -133,7 +133,7 @@ pub fn payload_from(term: Term<'_>, is_native: bool) -> Result<Record> {
     if encode_map(term, &mut budget, &mut encoded).is_ok() {
         return Ok(Record { kind: PayloadKind::HRecord, ..Record::raw(encoded) });
     }
-    HRecord::from_serialize(&json_from(term, is_native)?).map(|hrecord| Record::hrecord(&hrecord))
+    HRecord::from_serialize(&json_from(term)?).map(|hrecord| Record::hrecord(&hrecord))
 }
 
 fn key_from<'a>(key: &'a Binary<'_>) -> Result<&'a str> {

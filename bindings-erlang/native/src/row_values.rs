@@ -1,4 +1,4 @@
-//! Converts result rows to maps of plain or native values.
+//! Converts result rows to maps of native values.
 
 use crate::{
     binaries::{Names, binary_term},
@@ -7,14 +7,10 @@ use crate::{
     value::json_term,
 };
 use hstreamdb::{
-    Interval, Row, SqlValue, TypedRow,
+    Interval, SqlValue, TypedRow,
     bindings::chrono::{Datelike as _, NaiveDate, NaiveTime, Timelike as _},
 };
 use rustler::{Encoder, Env, Term};
-
-pub fn plain_term<'a>(env: Env<'a>, names: &mut Names<'a>, row: Row) -> Term<'a> {
-    map(env, row.into_iter().map(|(name, value)| (names.term(name), json_term(env, value))))
-}
 
 pub fn typed_term<'a>(env: Env<'a>, names: &mut Names<'a>, row: TypedRow) -> Term<'a> {
     map(env, row.into_iter().map(|(name, value)| (names.term(name), native_term(env, names, value))))

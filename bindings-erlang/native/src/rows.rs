@@ -7,13 +7,12 @@ use crate::{
     parameters::Given,
     reply::{Reply, ok, runtime, start, start_within},
     report::{Fields, fields_term},
-    row_values::{plain_term, typed_term},
+    row_values::typed_term,
 };
 use hstreamdb::{
-    Error, ErrorKind, PayloadKind, QueryWarning, ReceivedBatch, Result,
-    bindings::{
-        CancelToken, PendingDelivery, QueryDelivery, plain_payload, rows_of, typed_payload, typed_rows_of,
-    },
+    Error, ErrorKind, PayloadKind, ReceivedBatch, Result,
+    bindings::{CancelToken, PendingDelivery, QueryDelivery, typed_payload, typed_rows_of},
+    query::QueryWarning,
 };
 use rustler::{Binary, Encoder, Env, LocalPid, Monitor, NifUnitEnum, Resource, ResourceArc, Term};
 use std::time::Duration;
@@ -25,8 +24,6 @@ mod atoms {
 /// A query on the Erlang heap. It ends with its last reference or its owner, even if a read is still waiting.
 pub struct RowsResource {
     query: QueryDelivery,
-    /// Whether rows have native values instead of plain JSON.
-    native: bool,
 }
 
 #[rustler::resource_impl]
@@ -70,7 +67,6 @@ fn query<'a>(
     client: ResourceArc<ClientResource>,
     sql: String,
     parameters: Term<'a>,
-    native: bool,
     call: SqlCall,
     timeout_ms: Option<u64>,
 ) -> Term<'a> {
@@ -84,7 +80,7 @@ fn query<'a>(
         }
     };
     start_within(env, timeout_ms.map(Duration::from_millis), starting, move |env, query| {
-        (atoms::ok(), ResourceArc::new(RowsResource { query, native })).encode(env)
+        (atoms::ok(), ResourceArc::new(RowsResource { query })).encode(env)
     })
 }
 
@@ -105,7 +101,6 @@ fn read_rows<'a>(env: Env<'a>, rows: ResourceArc<RowsResource>, timeout_ms: u64)
         Err(error) => return error_term(env, &error),
     };
     let query = rows.query.clone();
-    let native = rows.native;
     // A timeout loses nothing: the next call returns the rows.
     let in_time = async move {
         tokio::time::timeout(Duration::from_millis(timeout_ms), query.read()).await.map_err(|_| {
@@ -114,21 +109,17 @@ fn read_rows<'a>(env: Env<'a>, rows: ResourceArc<RowsResource>, timeout_ms: u64)
     };
     let (reply, tag) = Reply::new(env);
     runtime.spawn(&CancelToken::new(), in_time, move |result| match result {
-        Ok(Some(handed)) => reply.hand(handed, move |env, handed| rows_term(env, handed, native)),
+        Ok(Some(handed)) => reply.hand(handed, rows_term),
         Ok(None) => _ = reply.answer(|env| atoms::warnings().encode(env)),
         Err(error) => _ = reply.answer(move |env| error_term(env, &error)),
     });
     tag
 }
 
-fn rows_term<'a>(env: Env<'a>, handed: &PendingDelivery, native: bool) -> Term<'a> {
+fn rows_term<'a>(env: Env<'a>, handed: &PendingDelivery) -> Term<'a> {
     let terms = |batches: &[ReceivedBatch]| -> Result<Vec<_>> {
         let names = &mut Names::new(env);
-        if native {
-            Ok(typed_rows_of(batches)?.into_iter().map(|row| typed_term(env, names, row)).collect())
-        } else {
-            Ok(rows_of(batches)?.into_iter().map(|row| plain_term(env, names, row)).collect())
-        }
+        Ok(typed_rows_of(batches)?.into_iter().map(|row| typed_term(env, names, row)).collect())
     };
     match handed.result().map_err(Clone::clone).and_then(terms) {
         Ok(rows) if rows.is_empty() => atoms::eof().encode(env),
@@ -180,16 +171,10 @@ fn close_query<'a>(env: Env<'a>, rows: ResourceArc<RowsResource>) -> Term<'a> {
 
 /// Decodes a payload to a row. Runs on the runtime, because deep nesting could overflow a scheduler's stack.
 #[rustler::nif(schedule = "DirtyCpu")]
-fn payload_row<'a>(env: Env<'a>, payload: Binary<'a>, is_hrecord: bool, native: bool) -> Term<'a> {
+fn payload_row<'a>(env: Env<'a>, payload: Binary<'a>, is_hrecord: bool) -> Term<'a> {
     let kind = if is_hrecord { PayloadKind::HRecord } else { PayloadKind::Raw };
     let payload = payload.to_vec();
-    if native {
-        start(env, async move { typed_payload(kind, &payload) }, |env, row| {
-            (atoms::ok(), typed_term(env, &mut Names::new(env), row)).encode(env)
-        })
-    } else {
-        start(env, async move { plain_payload(kind, &payload) }, |env, row| {
-            (atoms::ok(), plain_term(env, &mut Names::new(env), row)).encode(env)
-        })
-    }
+    start(env, async move { typed_payload(kind, &payload) }, |env, row| {
+        (atoms::ok(), typed_term(env, &mut Names::new(env), row)).encode(env)
+    })
 }

@@ -50,7 +50,7 @@ fn run<'a>(
     let handling = options_from(handling);
     attach(env, &codec, native, move |owner| async move {
         let handling = set_all(RunOptions::new(), handling, |to, name, value| to.set(name, value))?;
-        let rules = ProcessRules::of(&handling, per_record && holds_keys(&client, &handling));
+        let rules = ProcessRules::of(&handling, per_record && holds_keys(&handling));
         let handling = rules.apply_to(with_reported_calls(handling));
         // A stop kills the calls of other processes, but not those that run in the owner.
         let has_workers = watchdog.is_some_and(|(_, workers, _)| workers > 0);
@@ -107,16 +107,14 @@ async fn run_records(consumer: &Consumer, options: RunOptions, caller: Arc<Calle
         let is_last = context.is_last_attempt();
         let is_large = record.key.len() + record.payload.len() > MAX_SMALL_BYTES;
         Arc::clone(&caller).call(context, is_large, move |owner, env, consumer| {
-            let [native, elixir_nil] = owner.native.pairs(env);
             record_term(
                 env,
                 &record,
                 &[
                     Some((atoms::consumer(), consumer)),
-                    Some(delivery_count(env, count, owner.native.absent)),
+                    Some(delivery_count(env, count, owner.native.absent())),
                     Some(last_attempt(env, is_last)),
-                    native,
-                    elixir_nil,
+                    owner.native.pair(env),
                 ],
             )
         })

@@ -16,7 +16,6 @@ use rustler::{
     Atom, Binary, Encoder, Env, ListIterator, MapIterator, Term, TermType, types::tuple::get_tuple,
 };
 use serde_json::Value as Json;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 mod atoms {
     rustler::atoms! { undefined, null, nil, record_id }
@@ -32,9 +31,7 @@ const SMALL_UTF8_ATOM: u8 = 119;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Labels {
     None,
-    /// Tagged values, and integers that are not accepted otherwise.
-    Tagged,
-    /// Also Elixir's times and decimals, and all large integers.
+    /// Tagged values, Elixir's times and decimals, and large integers.
     All,
 }
 
@@ -107,13 +104,12 @@ pub fn value_from(term: Term<'_>) -> Result<Value, Error> {
     nested(Labels::None, term, 0).map_err(|refusal| error_of("call", &refusal))
 }
 
-/// The JSON of a structured record. `is_native` is the client's option, with which all values keep their types.
+/// The JSON of a structured record. All values keep their types.
 ///
 /// # Errors
 /// As [`value_from`], and for values that JSON would change, such as a binary that is not UTF-8.
-pub fn json_from(term: Term<'_>, is_native: bool) -> Result<Json, Error> {
-    let labels = if is_native { Labels::All } else { Labels::Tagged };
-    let checked = nested(labels, term, 0).and_then(|value| value.check_json().map(|()| value.into()));
+pub fn json_from(term: Term<'_>) -> Result<Json, Error> {
+    let checked = nested(Labels::All, term, 0).and_then(|value| value.check_json().map(|()| value.into()));
     checked.map_err(|refusal| error_of("encode hrecord", &refusal))
 }
 
@@ -134,13 +130,10 @@ fn nested(labels: Labels, term: Term<'_>, depth: usize) -> Result<Value, Refusal
             Ok(number) if number.unsigned_abs() <= MAX_PLAIN_INTEGER => Ok(Value::Integer(number)),
             _ => Ok(Value::Json(integer_of(term)?.to_labelled())),
         },
-        TermType::Integer if labels != Labels::None => {
-            integer_value(term).or_else(|_| Ok(Value::Json(integer_of(term)?.to_labelled())))
-        }
         TermType::Integer => integer_value(term),
         TermType::Float => term.decode().map(Value::Number).map_err(|_| refuse("a float is malformed")),
         TermType::Binary => match text_value(term)? {
-            Value::Bytes(_) if labels != Labels::None => {
+            Value::Bytes(_) if labels == Labels::All => {
                 Err(refuse("the binary is not UTF-8; write {bytes, Binary} for a BYTEA"))
             }
             value => Ok(value),
@@ -157,7 +150,7 @@ fn nested(labels: Labels, term: Term<'_>, depth: usize) -> Result<Value, Refusal
             Some(Content::Items(entries)) => list_value(labels, entries.map(|(member, _)| member), depth),
             None => map_value(labels, term, depth),
         },
-        TermType::Tuple if labels != Labels::None => {
+        TermType::Tuple if labels == Labels::All => {
             tuple_value(term).or_else(|_| Ok(Value::Json(tuple_of(term)?.to_labelled())))
         }
         TermType::Tuple => tuple_value(term),
@@ -187,9 +180,6 @@ fn map_value(labels: Labels, map: Term<'_>, depth: usize) -> Result<Value, Refus
             Value::Null => atom_text(key)?,
             key => key,
         };
-        if labels == Labels::Tagged {
-            warn_of_decimal(&key, value);
-        }
         match nested(labels, value, depth + 1) {
             Ok(value) => pairs.push((key, value)),
             Err((path, reason)) => {
@@ -199,19 +189,6 @@ fn map_value(labels: Labels, map: Term<'_>, depth: usize) -> Result<Value, Refus
         }
     }
     Ok(Value::Map(pairs))
-}
-
-/// Logs the first field of a plain record that has a `Decimal`.
-fn warn_of_decimal(name: &Value, value: Term<'_>) {
-    static HAS_WARNED: AtomicBool = AtomicBool::new(false);
-    if !HAS_WARNED.load(Relaxed) && elixir::holds_decimal(value) && !HAS_WARNED.swap(true, Relaxed) {
-        let name = Json::from(name.clone());
-        tracing::warn!(
-            target: "hstreamdb::record",
-            "field {name} has a Decimal, which is stored as a string without a codec, so SQL does not read it as a \
-             number; append with the codec structured, or convert it to a string first"
-        );
-    }
 }
 
 fn atom_value(term: Term<'_>) -> Result<Value, Refusal> {

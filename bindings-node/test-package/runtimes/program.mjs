@@ -9,7 +9,7 @@ import { startServer } from '../../dist/testing.js'
 const server = await startServer()
 const client = await connect(server.url, { tracing: true })
 await client.createStream('orders')
-await client.createSubscription('billing', 'orders', { offset: 'earliest' })
+await client.createSubscription('billing', 'orders')
 const codec = { encode: (value) => value, decode: (payload) => payload }
 const order = { at: new Date(), price: new Decimal('12.50'), serial: 2n ** 60n, customer: 'Zoë' }
 const producer = await client.producer('orders', { codec })

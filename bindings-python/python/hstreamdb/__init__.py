@@ -3,7 +3,7 @@
     import asyncio, hstreamdb
 
     async def main():
-        async with hstreamdb.connect("hstream://127.0.0.1:6570", edition=2028) as client:
+        async with hstreamdb.connect("hstream://127.0.0.1:6570") as client:
             await client.create_stream("orders")
             await client.create_subscription("billing", "orders")
             async with client.producer("orders") as producer:
@@ -17,8 +17,11 @@ Client errors are subclasses of :class:`HStreamError`, listed in :mod:`hstreamdb
 ``hstreamdb`` and its children. Unless logging is configured, warnings and errors go to stderr.
 """
 
+import typing as _typing
+
 from . import _interpreter  # noqa: F401  # isort: skip
 from . import _batch_attributes, _coroutine_methods, _futures, _patching  # noqa: F401  # isort: skip
+from . import _upstream
 from . import sync as sync
 from ._connecting import connect
 from ._native import (
@@ -26,7 +29,6 @@ from ._native import (
     Consumer,
     Events,
     HandlerContext,
-    HRecord,
     PolledReader,
     Producer,
     Reader,
@@ -36,16 +38,7 @@ from ._native import (
     Rows,
     StreamPosition,
     __version__,
-    hrecord_decode,
-    hrecord_encode,
-    metric_table,
-    option_table,
-    plain_row,
-    stat_table,
 )
-from .aio.client import HStreamDBClient, insecure_client, secure_client
-from .aio.messages import ShardOffset, SpecialOffset
-from .aio.producer import BufferedProducer
 from .codec import Codec, JsonCodec, StrictCodec
 from .errors import *  # noqa: F401,F403
 from .errors import __all__ as _errors
@@ -55,30 +48,16 @@ from .reports import *  # noqa: F401,F403
 from .reports import __all__ as _reports
 from .resources import *  # noqa: F401,F403
 from .resources import __all__ as _resources
-from .types import Record, RecordHeader, TimeStamp
 
 # These two classes would shadow the builtin and the asyncio class in `import *`.
 __all__ = [name for name in _errors if name not in ("TimeoutError", "CancelledError")]
 __all__ += _reports
 __all__ += _resources
-# The upstream API, for programs written for `hstreamdb` 0.5.0.
-__all__ += [
-    "BufferedProducer",
-    "HStreamDBClient",
-    "Record",
-    "RecordHeader",
-    "ShardOffset",
-    "SpecialOffset",
-    "TimeStamp",
-    "insecure_client",
-    "secure_client",
-]
 __all__ += [
     "Client",
     "Codec",
     "Consumer",
     "Events",
-    "HRecord",
     "HandlerContext",
     "JsonCodec",
     "PolledReader",
@@ -93,11 +72,14 @@ __all__ += [
     "StreamPosition",
     "StrictCodec",
     "connect",
-    "hrecord_decode",
-    "hrecord_encode",
-    "metric_table",
-    "option_table",
-    "plain_row",
-    "stat_table",
     "__version__",
 ]
+
+# Upstream's programs can import its names, also with `import *`. Completion and type checkers show only ours.
+if not _typing.TYPE_CHECKING:
+    __all__ += _upstream.__all__
+
+    def __getattr__(name: str) -> object:
+        if name in _upstream.__all__:
+            return getattr(_upstream, name)
+        raise AttributeError("module %r has no attribute %r" % (__name__, name))

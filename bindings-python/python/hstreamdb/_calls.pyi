@@ -20,26 +20,24 @@ class ClientCalls:
         timeout: Optional[Seconds] = None,
         **options: Unpack[_options.StreamOptions],
     ) -> Future[resources.Stream]:
-        """Creates a stream and returns it.
+        """Creates a stream unless it exists, and returns it.
 
         Result: `Stream`.
 
-        Raises `AlreadyExistsError`; `FailedPreconditionError` if the stream may exist and has another
-        number of shards; `InvalidArgumentError` if the server rejects the name or an option;
-        `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`; or,
-        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `AlreadyExistsError` only if `if_not_exists` is false; `FailedPreconditionError` if the
+        stream exists with another number of shards; `InvalidArgumentError` if the server rejects the name
+        or an option; `UnimplementedError` if the server does not support one of the options;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
 
         Options:
         - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
           servers keep one.
-        - `backlog_duration_secs`: Retention time: how long the server keeps records. 0: no limit. Default:
-          0 since edition 2027, otherwise 86400.
+        - `backlog_duration_secs=0`: Retention time: how long the server keeps records. 0: no limit.
         - `shard_count=1`: Number of shards. Each shard stores the records of one range of key hashes.
         - `retention_bytes=0`: Size of the whole stream above which its oldest records are deleted. 0: no
           limit. Requires server support.
-        - `exist_ok`: Succeed if the stream exists, and leave it unchanged. If a given shard_count differs,
-          the call fails. If another given option differs, the client logs a warning. Default: True since
-          edition 2027, otherwise False.
+        - `if_not_exists=True`: Succeed if the stream exists, and leave it unchanged. If a given shard_count
+          differs, the call fails. If another given option differs, the client logs a warning.
         - `idempotency_window_secs`: Time for which the stream remembers an idempotency key; at most the
           retention time. Default: 120. Requires server support.
         """
@@ -320,9 +318,8 @@ class ClientCalls:
         Options:
         - `ack_timeout_secs=600`: If a delivered record is not acknowledged within this time, the server
           redelivers it.
-        - `offset`: Start position of a new subscription. earliest: the oldest record of the stream; latest:
-          the next record that is appended. Default: "earliest" since edition 2027, otherwise "latest". One
-          of `"earliest"`, `"latest"`.
+        - `offset="earliest"`: Start position of a new subscription. earliest: the oldest record of the
+          stream; latest: the next record that is appended. One of `"earliest"`, `"latest"`.
         - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
           record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
         - `dead_letter_stream`: Stream for records that are rejected or have reached max_deliveries. It must
@@ -341,9 +338,9 @@ class ClientCalls:
         - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,
           beyond the retention time and the size limit. A trim of held records needs force. Requires server
           support, and the right to manage the stream.
-        - `exist_ok`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a given
-          strict_order or shared, differs, the call fails. If another given option differs, the client logs
-          a warning. Default: True since edition 2027, otherwise False.
+        - `if_not_exists=True`: Succeed if the subscription exists, and leave it unchanged. If its stream,
+          or a given strict_order or shared, differs, the call fails. If another given option differs, the
+          client logs a warning.
         - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
           consumers. The server splits larger batches. 0: nothing is delivered.
         - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
@@ -463,9 +460,8 @@ class ClientCalls:
         Result: `str`.
 
         Raises `NotFoundError` also if the queue has no such job, or for the id of a duplicate;
-        `FailedPreconditionError` if a node runs a release before 0.9, or at a limit of the cancellations or
-        the search; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
-        `TimeoutError` or `ClosedError`.
+        `FailedPreconditionError` at a limit of the cancellations or the search; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def retry_job(self, queue: str, id: Union[Id, str], *, timeout: Optional[Seconds] = None) -> Future[RecordId]:
@@ -475,9 +471,8 @@ class ClientCalls:
         Result: `RecordId`.
 
         Raises `NotFoundError` also if the job is neither in a back-off nor dead; `FailedPreconditionError`
-        if its dead letter has been retried before, or a node runs a release before 0.9;
-        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
-        or `ClosedError`.
+        if its dead letter has been retried before; `UnimplementedError`; `OutcomeUnknownError`; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def get_subscription(
@@ -689,8 +684,8 @@ class ClientCalls:
     ) -> Future[resources.Query]:
         """Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW …
         AS SELECT …`. Prefer `execute`, unless you need to choose the query's name or a `namespace`, which
-        is a prefix for the names in the statement. The query runs until it is terminated. It processes new
-        records, or all records with an edition or `WITH (START = EARLIEST)`.
+        is a prefix for the names in the statement. The query runs until it is terminated. It includes the
+        stored records, unless it has `WITH (START = LATEST)`.
 
         Result: `Query`.
 
@@ -745,30 +740,6 @@ class ClientCalls:
         like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
-    def execute_query(
-        self,
-        sql: str,
-        params: Optional[Union[Sequence[object], Mapping[str, object]]] = None,
-        *,
-        timeout: Optional[Seconds] = None,
-        native: Optional[bool] = None,
-    ) -> Future[List[Dict[str, Any]]]:
-        """Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
-        and times have type labels such as `{"$numberLong": "22"}`. Prefer `execute`, which returns plain
-        values and the outcome of a change. `params` has the values for the placeholders of an `INSERT …
-        VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with `WITH (WAIT =
-        TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
-
-        Result: `List[Dict[str, Any]]`.
-
-        With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values
-        instead of labels.
-
-        Raises `InvalidArgumentError` if the server rejects the statement; `NotFoundError`;
-        `AlreadyExistsError`; `InternalError` if execution fails; `UnimplementedError`;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
-        """
-
     def parse_sql(self, sql: str, *, timeout: Optional[Seconds] = None) -> Future[Optional[str]]:
         """Returns the name that a `SELECT` reads from, without checking that it is a view. Returns no value if
         this client version does not know the kind of statement.
@@ -810,28 +781,6 @@ class ClientCalls:
         Raises `NotFoundError`; `FailedPreconditionError` if the view's query has not been terminated;
         `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
         or `ClosedError`.
-        """
-
-    def execute_view_query(
-        self,
-        sql: str,
-        *,
-        namespace: Optional[str] = None,
-        timeout: Optional[Seconds] = None,
-        native: Optional[bool] = None,
-    ) -> Future[List[Dict[str, Any]]]:
-        """Runs a `SELECT` on a view and returns one row for each matching group, with type labels. Prefer
-        `execute`, which returns plain values and results of any size. Use this call if you need the labels,
-        or `namespace`, which is a prefix for the names in the statement.
-
-        Result: `List[Dict[str, Any]]`.
-
-        With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values
-        instead of labels.
-
-        Raises `InvalidArgumentError` if the statement is not a `SELECT`; `NotFoundError` if it does not
-        name a view; `InternalError` if execution fails; `UnimplementedError`; or, like every call,
-        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def register_schema(self, schema: resources.Schema, *, timeout: Optional[Seconds] = None) -> Future[None]:
@@ -1184,8 +1133,8 @@ class ClientCalls:
         *,
         timeout: Optional[Seconds] = None,
     ) -> Future[resources.NodeStats]:
-        """Returns statistics of one node. `stats` holds names from `stat_table()`. Each node counts only the
-        calls that it serves; for cluster totals, use `get_stats_all_nodes`. Errors for individual
+        """Returns statistics of one node. `stats` holds names from the table of statistics. Each node counts
+        only the calls that it serves; for cluster totals, use `get_stats_all_nodes`. Errors for individual
         statistics are part of the result.
 
         `node`: `"host:port"` or a `Node`.
@@ -1279,26 +1228,24 @@ class SyncClientCalls:
         timeout: Optional[Seconds] = None,
         **options: Unpack[_options.StreamOptions],
     ) -> resources.Stream:
-        """Creates a stream and returns it.
+        """Creates a stream unless it exists, and returns it.
 
         Result: `Stream`.
 
-        Raises `AlreadyExistsError`; `FailedPreconditionError` if the stream may exist and has another
-        number of shards; `InvalidArgumentError` if the server rejects the name or an option;
-        `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`; or,
-        like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        Raises `AlreadyExistsError` only if `if_not_exists` is false; `FailedPreconditionError` if the
+        stream exists with another number of shards; `InvalidArgumentError` if the server rejects the name
+        or an option; `UnimplementedError` if the server does not support one of the options;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
 
         Options:
         - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
           servers keep one.
-        - `backlog_duration_secs`: Retention time: how long the server keeps records. 0: no limit. Default:
-          0 since edition 2027, otherwise 86400.
+        - `backlog_duration_secs=0`: Retention time: how long the server keeps records. 0: no limit.
         - `shard_count=1`: Number of shards. Each shard stores the records of one range of key hashes.
         - `retention_bytes=0`: Size of the whole stream above which its oldest records are deleted. 0: no
           limit. Requires server support.
-        - `exist_ok`: Succeed if the stream exists, and leave it unchanged. If a given shard_count differs,
-          the call fails. If another given option differs, the client logs a warning. Default: True since
-          edition 2027, otherwise False.
+        - `if_not_exists=True`: Succeed if the stream exists, and leave it unchanged. If a given shard_count
+          differs, the call fails. If another given option differs, the client logs a warning.
         - `idempotency_window_secs`: Time for which the stream remembers an idempotency key; at most the
           retention time. Default: 120. Requires server support.
         """
@@ -1569,9 +1516,8 @@ class SyncClientCalls:
         Options:
         - `ack_timeout_secs=600`: If a delivered record is not acknowledged within this time, the server
           redelivers it.
-        - `offset`: Start position of a new subscription. earliest: the oldest record of the stream; latest:
-          the next record that is appended. Default: "earliest" since edition 2027, otherwise "latest". One
-          of `"earliest"`, `"latest"`.
+        - `offset="earliest"`: Start position of a new subscription. earliest: the oldest record of the
+          stream; latest: the next record that is appended. One of `"earliest"`, `"latest"`.
         - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
           record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
         - `dead_letter_stream`: Stream for records that are rejected or have reached max_deliveries. It must
@@ -1590,9 +1536,9 @@ class SyncClientCalls:
         - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,
           beyond the retention time and the size limit. A trim of held records needs force. Requires server
           support, and the right to manage the stream.
-        - `exist_ok`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a given
-          strict_order or shared, differs, the call fails. If another given option differs, the client logs
-          a warning. Default: True since edition 2027, otherwise False.
+        - `if_not_exists=True`: Succeed if the subscription exists, and leave it unchanged. If its stream,
+          or a given strict_order or shared, differs, the call fails. If another given option differs, the
+          client logs a warning.
         - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
           consumers. The server splits larger batches. 0: nothing is delivered.
         - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
@@ -1700,9 +1646,8 @@ class SyncClientCalls:
         Result: `str`.
 
         Raises `NotFoundError` also if the queue has no such job, or for the id of a duplicate;
-        `FailedPreconditionError` if a node runs a release before 0.9, or at a limit of the cancellations or
-        the search; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
-        `TimeoutError` or `ClosedError`.
+        `FailedPreconditionError` at a limit of the cancellations or the search; `UnimplementedError`;
+        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def retry_job(self, queue: str, id: Union[Id, str], *, timeout: Optional[Seconds] = None) -> RecordId:
@@ -1712,9 +1657,8 @@ class SyncClientCalls:
         Result: `RecordId`.
 
         Raises `NotFoundError` also if the job is neither in a back-off nor dead; `FailedPreconditionError`
-        if its dead letter has been retried before, or a node runs a release before 0.9;
-        `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
-        or `ClosedError`.
+        if its dead letter has been retried before; `UnimplementedError`; `OutcomeUnknownError`; or, like
+        every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def get_subscription(
@@ -1916,8 +1860,8 @@ class SyncClientCalls:
     ) -> resources.Query:
         """Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW …
         AS SELECT …`. Prefer `execute`, unless you need to choose the query's name or a `namespace`, which
-        is a prefix for the names in the statement. The query runs until it is terminated. It processes new
-        records, or all records with an edition or `WITH (START = EARLIEST)`.
+        is a prefix for the names in the statement. The query runs until it is terminated. It includes the
+        stored records, unless it has `WITH (START = LATEST)`.
 
         Result: `Query`.
 
@@ -1972,30 +1916,6 @@ class SyncClientCalls:
         like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
-    def execute_query(
-        self,
-        sql: str,
-        params: Optional[Union[Sequence[object], Mapping[str, object]]] = None,
-        *,
-        timeout: Optional[Seconds] = None,
-        native: Optional[bool] = None,
-    ) -> List[Dict[str, Any]]:
-        """Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
-        and times have type labels such as `{"$numberLong": "22"}`. Prefer `execute`, which returns plain
-        values and the outcome of a change. `params` has the values for the placeholders of an `INSERT …
-        VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with `WITH (WAIT =
-        TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
-
-        Result: `List[Dict[str, Any]]`.
-
-        With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values
-        instead of labels.
-
-        Raises `InvalidArgumentError` if the server rejects the statement; `NotFoundError`;
-        `AlreadyExistsError`; `InternalError` if execution fails; `UnimplementedError`;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
-        """
-
     def parse_sql(self, sql: str, *, timeout: Optional[Seconds] = None) -> Optional[str]:
         """Returns the name that a `SELECT` reads from, without checking that it is a view. Returns no value if
         this client version does not know the kind of statement.
@@ -2031,28 +1951,6 @@ class SyncClientCalls:
         Raises `NotFoundError`; `FailedPreconditionError` if the view's query has not been terminated;
         `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
         or `ClosedError`.
-        """
-
-    def execute_view_query(
-        self,
-        sql: str,
-        *,
-        namespace: Optional[str] = None,
-        timeout: Optional[Seconds] = None,
-        native: Optional[bool] = None,
-    ) -> List[Dict[str, Any]]:
-        """Runs a `SELECT` on a view and returns one row for each matching group, with type labels. Prefer
-        `execute`, which returns plain values and results of any size. Use this call if you need the labels,
-        or `namespace`, which is a prefix for the names in the statement.
-
-        Result: `List[Dict[str, Any]]`.
-
-        With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values
-        instead of labels.
-
-        Raises `InvalidArgumentError` if the statement is not a `SELECT`; `NotFoundError` if it does not
-        name a view; `InternalError` if execution fails; `UnimplementedError`; or, like every call,
-        `UnavailableError`, `TimeoutError` or `ClosedError`.
         """
 
     def register_schema(self, schema: resources.Schema, *, timeout: Optional[Seconds] = None) -> None:
@@ -2393,8 +2291,8 @@ class SyncClientCalls:
         *,
         timeout: Optional[Seconds] = None,
     ) -> resources.NodeStats:
-        """Returns statistics of one node. `stats` holds names from `stat_table()`. Each node counts only the
-        calls that it serves; for cluster totals, use `get_stats_all_nodes`. Errors for individual
+        """Returns statistics of one node. `stats` holds names from the table of statistics. Each node counts
+        only the calls that it serves; for cluster totals, use `get_stats_all_nodes`. Errors for individual
         statistics are part of the result.
 
         `node`: `"host:port"` or a `Node`.

@@ -54,11 +54,9 @@ def connect(
 
     Use `client = await connect(...)`, or `async with connect(...) as client` to close the client after the block.
 
-    A new program passes `edition=2028`, a set of better defaults: streams keep their records, new subscriptions include
-    the stored ones, failed records return within seconds, values have Python's types, and the client works after
-    `fork`. With `lazy_connect=True`, the first call connects, so the server need not be up yet.
+    With `lazy_connect=True`, the first call connects, so the server need not be up yet.
 
-    Takes the options of scope `client` in `option_table()` and two callbacks, each a plain or coroutine function.
+    Takes the client options and two callbacks, each a plain or coroutine function.
     `token_provider` returns a token, or a tuple of a token and its lifetime in seconds. `name_resolver` returns the
     addresses of a host.
 

@@ -42,11 +42,10 @@ Runs until the consumer ends. `handler` is a coroutine function or a plain funct
 `Receipt`, a future or a collection of them, the %(what)s is acknowledged only when that work has succeeded.
 The next call does not wait for receipts, and `retries` do not apply to them.
 
-With an edition, a failed %(what)s returns after a growing delay, and concurrent record handlers keep the order of each
-key. Without one, it waits for the ack timeout, and each shard has one handler at a time. In a test or a script, pass
-`until_caught_up=True`: the run then ends after the stored records, and raises a handler's failure.
+A failed %(what)s returns after a growing delay, and concurrent record handlers keep the order of each key. In a test or
+a script, pass `until_caught_up=True`: the run then ends after the stored records, and raises a handler's failure.
 
-Takes the options of scope `handler`, including `concurrency` (default 1), `ordered`, `order_by`, `retries`, `on_error`,
+Takes the handler options, including `concurrency` (default 1), `ordered`, `order_by`, `retries`, `on_error`,
 `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For `run`, `batch_max_records`,
 `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With `with_context`, the handler receives a
 `HandlerContext` as its second argument. Handlers see the caller's context variables.

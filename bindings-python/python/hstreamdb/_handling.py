@@ -86,7 +86,7 @@ class Handling:
             # `handle` has reported any other exception.
             task.exception()
         except asyncio.CancelledError as error:
-            action = ("nack" if self._consumer._nacks_by_default() else "skip") if was_cancelled(task) else None
+            action = "nack" if was_cancelled(task) else None
             if not call.is_interrupted_by(error):
                 self._log(call, "the handler was cancelled", error, call.next_step(error, action))
             call.fail(error, action)

@@ -60,7 +60,7 @@ from .resources import ClientEvent, Node, ReadGap
 __version__: str
 ERROR_CLASSES: List[Type["HStreamError"]]
 
-Payload = Union[bytes, bytearray, memoryview, str, Dict[str, Any], "HRecord", "ReceivedRecord[Any]"]
+Payload = Union[bytes, bytearray, memoryview, str, Dict[str, Any], "ReceivedRecord[Any]"]
 Key = Union[str, int, UUID]
 Keys = Union[None, Key, Iterable[Optional[Key]]]
 IdempotencyKey = Union[Key, RecordId]
@@ -139,37 +139,7 @@ def _connect_sync(url: str, **options: Any) -> "SyncClient": ...
 def option_table() -> List[Dict[str, str]]:
     """Returns one dict per option, with the keys scope, name, kind, unit, default and doc."""
 
-def metric_table() -> List[Dict[str, str]]:
-    """Returns one dict per metric of `Client.metrics`, with the keys name, kind and doc."""
-
-def stat_table() -> List[Dict[str, Any]]:
-    """Returns one dict per statistic, with the keys name, subject, unit, level and doc. `level` is true
-    for a gauge.
-    """
-
-def plain_row(row: Dict[str, Any]) -> Dict[str, Any]:
-    """Converts the SQL values in a query row to plain values: numbers, and strings for times, intervals
-    and Base64.
-
-    >>> from hstreamdb import plain_row
-    >>> plain_row({"n": {"$numberLong": "22"}, "city": "Ulm"})
-    {'city': 'Ulm', 'n': 22}
-    """
-
 def _native_values(fields: Dict[str, Any]) -> Dict[str, Any]: ...
-def hrecord_encode(value: Dict[str, Any]) -> bytes:
-    """Encodes a dict as a structured record. Times, decimals, bytes and large integers get type labels.
-
-    Raises `TypeError` or `InvalidArgumentError`, with the name of the field, if the dict cannot be
-    stored.
-    """
-
-def hrecord_decode(encoded: bytes) -> Dict[str, Any]:
-    """Decodes the result of `hrecord_encode`, or the payload of a received structured record, to a dict.
-
-    Raises `CodecError` if the bytes are not a structured record.
-    """
-
 def _number_key(number: str) -> str: ...
 def _parse_record_id(text: str) -> Tuple[int, int, int]: ...
 def _published_records(batch: "ReceivedBatch", record: type, header: type, time: Any) -> List[Any]: ...
@@ -190,17 +160,10 @@ class _ArrowStream(Protocol):
 
 @final
 class HRecord:
-    """An encoded structured record, which can be appended like a dict.
+    """A structured record as the upstream API encodes it, which can be appended like a dict.
 
-    Create it from a dict, from the result of `hrecord_encode`, or from the payload of a received
-    structured record. `len()` is its size in bytes.
-
-    >>> from hstreamdb import HRecord, hrecord_encode
-    >>> record = HRecord({"a": 1})
-    >>> bytes(record) == hrecord_encode({"a": 1})
-    True
-    >>> len(HRecord(bytes(record))) == len(record)
-    True
+    Create it from a dict, or from an encoded payload. An integer that a double represents exactly has
+    no type label.
     """
 
     def __new__(cls, value: Union[Dict[str, Any], bytes]) -> "HRecord": ...
@@ -244,7 +207,7 @@ class ReceivedRecord(Generic[_T]):
 
     To test a handler, construct a record from a value: anything that `append` takes, or an instance of
     a class that works as a `codec`. `outcome` then shows whether the handler called `ack`, `nack`,
-    `postpone` or `reject`. With `native=True`, its values are those of a client with an edition.
+    `postpone` or `reject`.
 
     >>> record = hstreamdb.ReceivedRecord({"quantity": 0}, key="alice")
     >>> record.reject("the quantity must be positive")
@@ -264,7 +227,7 @@ class ReceivedRecord(Generic[_T]):
         publish_time_ms: int = 0,
         delivery_count: int = 1,
         is_last_attempt: bool = False,
-        native: bool = False,
+        native: Literal[True] = True,
     ) -> "ReceivedRecord[Any]": ...
     @overload
     def __new__(
@@ -278,7 +241,7 @@ class ReceivedRecord(Generic[_T]):
         publish_time_ms: int = 0,
         delivery_count: int = 1,
         is_last_attempt: bool = False,
-        native: bool = False,
+        native: Literal[True] = True,
     ) -> "ReceivedRecord[_V]": ...
     @property
     def id(self) -> RecordId:
@@ -306,18 +269,16 @@ class ReceivedRecord(Generic[_T]):
     def publish_time_ms(self) -> int:
         """Time of the append in milliseconds since 1970, set by the server."""
 
-    def value(self, *, native: Optional[bool] = None) -> _T:
+    def value(self) -> _T:
         """Returns the value that the codec decodes. Without a codec: bytes for a raw record, a dict for a
         structured one.
 
-        With an edition or `native=True`, the dict has `Decimal`, `datetime` and other native values.
-        Otherwise it shows type labels, such as `{"$numberDecimal": "12.50"}`, and the first one logs a
-        warning. For JSON text, use `json`.
+        The dict has `Decimal`, `datetime` and other native values. For JSON text, use `json`.
 
         Raises `CodecError` if a structured record is malformed or the codec refuses the record.
         """
 
-    def row(self, *, native: Optional[bool] = None) -> Dict[str, Any]:
+    def row(self) -> Dict[str, Any]:
         """Returns the fields as a row of `query`, without the type labels that SQL writes, such as
         `$numberLong`.
 
@@ -406,11 +367,11 @@ class ReceivedBatch(Generic[_T]):
 
     @overload
     def __new__(
-        cls, values: Iterable[Payload], *, codec: None = None, delivery_count: int = 1, native: bool = False
+        cls, values: Iterable[Payload], *, codec: None = None, delivery_count: int = 1
     ) -> "ReceivedBatch[Any]": ...
     @overload
     def __new__(
-        cls, values: Iterable[_V], *, codec: _Codec[_V] = None, delivery_count: int = 1, native: bool = False
+        cls, values: Iterable[_V], *, codec: _Codec[_V] = None, delivery_count: int = 1
     ) -> "ReceivedBatch[_V]": ...
     @property
     def records(self) -> List[ReceivedRecord[_T]]:
@@ -436,10 +397,10 @@ class ReceivedBatch(Generic[_T]):
     def kinds(self) -> List[str]:
         """`"raw"` or `"hrecord"` for each record."""
 
-    def rows(self, *, native: Optional[bool] = None) -> List[Dict[str, Any]]:
+    def rows(self) -> List[Dict[str, Any]]:
         """Returns `ReceivedRecord.row` of every record."""
 
-    def values(self, *, native: Optional[bool] = None) -> List[_T]:
+    def values(self) -> List[_T]:
         """Returns `ReceivedRecord.value` of every record."""
 
     @property
@@ -599,6 +560,9 @@ class Client(ClientCalls):
     def events(self) -> "Events":
         """Returns an iterator over future membership and connection events."""
 
+    def _for_upstream(self) -> Self:
+        """Internal: returns the handle of this client for the upstream API."""
+
     def metrics(self) -> Dict[str, Any]:
         """Returns the metrics of this client and all its handles, by name.
 
@@ -704,9 +668,9 @@ class Client(ClientCalls):
     ) -> "Producer[_P]":
         """Creates a producer for a stream.
 
-        Takes the options of scope `producer` in `option_table()`, such as `batch_max_records`,
-        `batch_max_age_ms`, `compression` and `flow_control_bytes`. `on_batch` receives a `BatchReport` for
-        every batch. It runs on the event loop, or on a callback thread with `hstreamdb.sync`.
+        Takes the producer options, such as `batch_max_records`, `batch_max_age_ms`, `compression` and
+        `flow_control_bytes`. `on_batch` receives a `BatchReport` for every batch. It runs on the event
+        loop, or on a callback thread with `hstreamdb.sync`.
 
         With `codec`, the producer takes values of the codec's type. See `hstreamdb.Codec` for the possible
         codecs.
@@ -724,9 +688,9 @@ class Client(ClientCalls):
     ) -> "Consumer[_T]":
         """Creates a consumer for a subscription.
 
-        Takes the options of scope `consumer` in `option_table()`, such as `name`, `prefetch_bytes`,
-        `lease_ms` and `auto_extend_ms`. `on_event` receives every `ConsumerEvent`. It runs on the event
-        loop, or on a callback thread with `hstreamdb.sync`.
+        Takes the consumer options, such as `name`, `prefetch_bytes`, `lease_ms` and `auto_extend_ms`.
+        `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a callback thread with
+        `hstreamdb.sync`.
 
         With `codec`, a record's `value()` is decoded and validated. See `hstreamdb.Codec` for the possible
         codecs.
@@ -748,10 +712,10 @@ class Client(ClientCalls):
         to replay a stream: loop over its `records()`. It follows new records, unless `until="latest"` ends
         it after the stored ones.
 
-        Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`.
-        `from_` is `"earliest"`, `"latest"`, a `datetime`, milliseconds since 1970, a `timedelta` before
-        now, or the `StreamPosition` of an earlier reader. Only the readers of one shard or key take a
-        `RecordId`. `codec` is as for `consumer`.
+        Takes the reader options, such as `from_`, `until` and `max_batches`. `from_` is `"earliest"`,
+        `"latest"`, a `datetime`, milliseconds since 1970, a `timedelta` before now, or the `StreamPosition`
+        of an earlier reader. Only the readers of one shard or key take a `RecordId`. `codec` is as for
+        `consumer`.
 
         Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
         """
@@ -784,9 +748,7 @@ class Client(ClientCalls):
         Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
         """
 
-    def execute(
-        self, sql: str, params: Params = ..., *, native: Optional[bool] = None, codec: _Codec[_R] = None
-    ) -> Future[QueryResult[_R]]:
+    def execute(self, sql: str, params: Params = ..., *, codec: _Codec[_R] = None) -> Future[QueryResult[_R]]:
         """Runs any statement that ends, and returns a `QueryResult`: the list of its rows, with a `row_count`.
 
         A `SELECT` reads the stored data. A change of a table waits for its outcome, and has rows only with
@@ -795,17 +757,15 @@ class Client(ClientCalls):
         `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The
         server binds the values, so they need no quoting.
 
-        Each row is a `dict`, or the value of the `codec`. With an edition or `native=True`, a dict has
-        `datetime`, `date`, `time`, `timedelta`, `Decimal` and `bytes` values. Otherwise it has JSON values.
+        Each row is a `dict`, or the value of the `codec`. A dict has `datetime`, `date`, `time`,
+        `timedelta`, `Decimal` and `bytes` values.
 
         Issues the server's warnings as `QueryWarning`. Raises the statement's error, which has a
         `sqlstate`, `CodecError` for an invalid row, or `OutcomeUnknownError` if a change was sent and no
         response arrived.
         """
 
-    def query(
-        self, sql: str, params: Params = ..., *, native: Optional[bool] = None, codec: _Codec[_R] = None
-    ) -> "Rows[_R]":
+    def query(self, sql: str, params: Params = ..., *, codec: _Codec[_R] = None) -> "Rows[_R]":
         """Follows a `SELECT … EMIT CHANGES` and returns an iterator over its rows. For a result that ends,
         prefer `execute`.
 
@@ -814,16 +774,14 @@ class Client(ClientCalls):
         or garbage-collected. Without `EMIT CHANGES`, a `SELECT` from a view or without `FROM` ends after
         its last row.
 
-        `params`, `native` and `codec` are as for `execute`. An invalid row raises `CodecError` after the
-        rows before it. Reading issues a `QueryWarning` if rows were dropped.
+        `params` and `codec` are as for `execute`. An invalid row raises `CodecError` after the rows before
+        it. Reading issues a `QueryWarning` if rows were dropped.
 
         Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator
         raises the errors of the statement.
         """
 
-    def select(
-        self, sql: str, params: Params = ..., *, native: Optional[bool] = None, codec: _Codec[_R] = None
-    ) -> "Rows[_R]":
+    def select(self, sql: str, params: Params = ..., *, codec: _Codec[_R] = None) -> "Rows[_R]":
         """Runs a `SELECT` over stored data, so the rows always end. The arguments and the rows are those of
         `query`.
 
@@ -865,6 +823,9 @@ class SyncClient(SyncClientCalls):
 
     def events(self) -> "SyncEvents":
         """Returns an iterator over future membership and connection events."""
+
+    def _for_upstream(self) -> Self:
+        """Internal: returns the handle of this client for the upstream API."""
 
     def metrics(self) -> Dict[str, Any]:
         """Returns the metrics of this client and all its handles, by name.
@@ -965,9 +926,9 @@ class SyncClient(SyncClientCalls):
     ) -> "SyncProducer[_P]":
         """Creates a producer for a stream.
 
-        Takes the options of scope `producer` in `option_table()`, such as `batch_max_records`,
-        `batch_max_age_ms`, `compression` and `flow_control_bytes`. `on_batch` receives a `BatchReport` for
-        every batch. It runs on the event loop, or on a callback thread with `hstreamdb.sync`.
+        Takes the producer options, such as `batch_max_records`, `batch_max_age_ms`, `compression` and
+        `flow_control_bytes`. `on_batch` receives a `BatchReport` for every batch. It runs on the event
+        loop, or on a callback thread with `hstreamdb.sync`.
 
         With `codec`, the producer takes values of the codec's type. See `hstreamdb.Codec` for the possible
         codecs.
@@ -985,9 +946,9 @@ class SyncClient(SyncClientCalls):
     ) -> "SyncConsumer[_T]":
         """Creates a consumer for a subscription.
 
-        Takes the options of scope `consumer` in `option_table()`, such as `name`, `prefetch_bytes`,
-        `lease_ms` and `auto_extend_ms`. `on_event` receives every `ConsumerEvent`. It runs on the event
-        loop, or on a callback thread with `hstreamdb.sync`.
+        Takes the consumer options, such as `name`, `prefetch_bytes`, `lease_ms` and `auto_extend_ms`.
+        `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a callback thread with
+        `hstreamdb.sync`.
 
         With `codec`, a record's `value()` is decoded and validated. See `hstreamdb.Codec` for the possible
         codecs.
@@ -1016,10 +977,10 @@ class SyncClient(SyncClientCalls):
         to replay a stream: loop over its `records()`. It follows new records, unless `until="latest"` ends
         it after the stored ones.
 
-        Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`.
-        `from_` is `"earliest"`, `"latest"`, a `datetime`, milliseconds since 1970, a `timedelta` before
-        now, or the `StreamPosition` of an earlier reader. Only the readers of one shard or key take a
-        `RecordId`. `codec` is as for `consumer`.
+        Takes the reader options, such as `from_`, `until` and `max_batches`. `from_` is `"earliest"`,
+        `"latest"`, a `datetime`, milliseconds since 1970, a `timedelta` before now, or the `StreamPosition`
+        of an earlier reader. Only the readers of one shard or key take a `RecordId`. `codec` is as for
+        `consumer`.
 
         Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
         """
@@ -1052,9 +1013,7 @@ class SyncClient(SyncClientCalls):
         Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
         """
 
-    def execute(
-        self, sql: str, params: Params = ..., *, native: Optional[bool] = None, codec: _Codec[_R] = None
-    ) -> QueryResult[_R]:
+    def execute(self, sql: str, params: Params = ..., *, codec: _Codec[_R] = None) -> QueryResult[_R]:
         """Runs any statement that ends, and returns a `QueryResult`: the list of its rows, with a `row_count`.
 
         A `SELECT` reads the stored data. A change of a table waits for its outcome, and has rows only with
@@ -1063,17 +1022,15 @@ class SyncClient(SyncClientCalls):
         `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The
         server binds the values, so they need no quoting.
 
-        Each row is a `dict`, or the value of the `codec`. With an edition or `native=True`, a dict has
-        `datetime`, `date`, `time`, `timedelta`, `Decimal` and `bytes` values. Otherwise it has JSON values.
+        Each row is a `dict`, or the value of the `codec`. A dict has `datetime`, `date`, `time`,
+        `timedelta`, `Decimal` and `bytes` values.
 
         Issues the server's warnings as `QueryWarning`. Raises the statement's error, which has a
         `sqlstate`, `CodecError` for an invalid row, or `OutcomeUnknownError` if a change was sent and no
         response arrived.
         """
 
-    def query(
-        self, sql: str, params: Params = ..., *, native: Optional[bool] = None, codec: _Codec[_R] = None
-    ) -> "SyncRows[_R]":
+    def query(self, sql: str, params: Params = ..., *, codec: _Codec[_R] = None) -> "SyncRows[_R]":
         """Follows a `SELECT … EMIT CHANGES` and returns an iterator over its rows. For a result that ends,
         prefer `execute`.
 
@@ -1082,16 +1039,14 @@ class SyncClient(SyncClientCalls):
         or garbage-collected. Without `EMIT CHANGES`, a `SELECT` from a view or without `FROM` ends after
         its last row.
 
-        `params`, `native` and `codec` are as for `execute`. An invalid row raises `CodecError` after the
-        rows before it. Reading issues a `QueryWarning` if rows were dropped.
+        `params` and `codec` are as for `execute`. An invalid row raises `CodecError` after the rows before
+        it. Reading issues a `QueryWarning` if rows were dropped.
 
         Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator
         raises the errors of the statement.
         """
 
-    def select(
-        self, sql: str, params: Params = ..., *, native: Optional[bool] = None, codec: _Codec[_R] = None
-    ) -> "SyncRows[_R]":
+    def select(self, sql: str, params: Params = ..., *, codec: _Codec[_R] = None) -> "SyncRows[_R]":
         """Runs a `SELECT` over stored data, so the rows always end. The arguments and the rows are those of
         `query`.
 
@@ -1213,22 +1168,17 @@ class Producer(Generic[_P]):
         end, error)`.
         """
 
-    def post(
-        self,
-        payloads: Iterable[Union[_P, ReceivedRecord[Any]]],
-        keys: Keys = None,
-        attributes: ManyAttributes = None,
-        *,
-        tag: int = 0,
-        sequences: Optional[Iterable[int]] = None,
-        idempotency_keys: Optional[Iterable[Optional[IdempotencyKey]]] = None,
-        deliver_at: Union[None, datetime, Iterable[Optional[datetime]]] = None,
-        delay: Union[None, Seconds, Iterable[Optional[Seconds]]] = None,
-    ) -> Future[None]:
-        """Appends records and waits only until the buffer accepts them. `on_batch` reports the outcome.
+    def _merges_calls(self) -> bool:
+        """Internal: whether `_post` can take the records of several calls. Otherwise one misfit would fail all
+        of them.
+        """
+
+    def _post(self, payloads: Iterable[Union[bytes, HRecord]], keys: Keys = None, *, tag: int) -> Future[None]:
+        """Internal: appends records and waits only until the buffer accepts them. `on_batch` reports the
+        outcome.
 
         `tag` is a non-zero number that identifies these records in `BatchReport.parts`. A record that joins
-        no batch gets its own report. The other arguments are as for `append_many`.
+        no batch gets its own report.
 
         Raises `OverloadedError`, `ClosedError`, or `InvalidArgumentError` for a record that exceeds the
         flow-control limit. A failed call is partly appended only if its total size exceeds that limit;
@@ -1256,10 +1206,8 @@ class Producer(Generic[_P]):
         decimals, bytes and large integers keep their types. NaN and infinities are an error, unless `nan`
         is `"keep"` or `"null"`.
 
-        With an edition, the call stops at a value that does not fit its declared column. Otherwise it
-        stores the row with a logged warning. `convert` converts the values to those columns, and also stops
-        at such a row. `on_misfit` is `"warn"`, `"refuse"` or `"ignore"`. Both default to the producer's
-        options.
+        The call stops at a value that does not fit its declared column, unless `on_misfit` is `"warn"` or
+        `"ignore"`. `convert` converts the values to those columns. Both default to the producer's options.
 
         A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`:
         the number of rows, with `stored`, `skipped` and `last_sequence`.
@@ -1416,22 +1364,17 @@ class SyncProducer(Generic[_P]):
         end, error)`.
         """
 
-    def post(
-        self,
-        payloads: Iterable[Union[_P, ReceivedRecord[Any]]],
-        keys: Keys = None,
-        attributes: ManyAttributes = None,
-        *,
-        tag: int = 0,
-        sequences: Optional[Iterable[int]] = None,
-        idempotency_keys: Optional[Iterable[Optional[IdempotencyKey]]] = None,
-        deliver_at: Union[None, datetime, Iterable[Optional[datetime]]] = None,
-        delay: Union[None, Seconds, Iterable[Optional[Seconds]]] = None,
-    ) -> None:
-        """Appends records and waits only until the buffer accepts them. `on_batch` reports the outcome.
+    def _merges_calls(self) -> bool:
+        """Internal: whether `_post` can take the records of several calls. Otherwise one misfit would fail all
+        of them.
+        """
+
+    def _post(self, payloads: Iterable[Union[bytes, HRecord]], keys: Keys = None, *, tag: int) -> None:
+        """Internal: appends records and waits only until the buffer accepts them. `on_batch` reports the
+        outcome.
 
         `tag` is a non-zero number that identifies these records in `BatchReport.parts`. A record that joins
-        no batch gets its own report. The other arguments are as for `append_many`.
+        no batch gets its own report.
 
         Raises `OverloadedError`, `ClosedError`, or `InvalidArgumentError` for a record that exceeds the
         flow-control limit. A failed call is partly appended only if its total size exceeds that limit;
@@ -1459,10 +1402,8 @@ class SyncProducer(Generic[_P]):
         decimals, bytes and large integers keep their types. NaN and infinities are an error, unless `nan`
         is `"keep"` or `"null"`.
 
-        With an edition, the call stops at a value that does not fit its declared column. Otherwise it
-        stores the row with a logged warning. `convert` converts the values to those columns, and also stops
-        at such a row. `on_misfit` is `"warn"`, `"refuse"` or `"ignore"`. Both default to the producer's
-        options.
+        The call stops at a value that does not fit its declared column, unless `on_misfit` is `"warn"` or
+        `"ignore"`. `convert` converts the values to those columns. Both default to the producer's options.
 
         A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`:
         the number of rows, with `stored`, `skipped` and `last_sequence`.
@@ -1623,16 +1564,15 @@ class Consumer(Generic[_T]):
         `Receipt`, a future or a collection of them, the batch is acknowledged only when that work has
         succeeded. The next call does not wait for receipts, and `retries` do not apply to them.
 
-        With an edition, a failed batch returns after a growing delay, and concurrent record handlers keep
-        the order of each key. Without one, it waits for the ack timeout, and each shard has one handler at
-        a time. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored
-        records, and raises a handler's failure.
+        A failed batch returns after a growing delay, and concurrent record handlers keep the order of each
+        key. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored records,
+        and raises a handler's failure.
 
-        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered`, `order_by`,
-        `retries`, `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and
-        `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the
-        size of a batch. With `with_context`, the handler receives a `HandlerContext` as its second
-        argument. Handlers see the caller's context variables.
+        Takes the handler options, including `concurrency` (default 1), `ordered`, `order_by`, `retries`,
+        `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For
+        `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With
+        `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
+        caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1682,16 +1622,15 @@ class Consumer(Generic[_T]):
         `Receipt`, a future or a collection of them, the record is acknowledged only when that work has
         succeeded. The next call does not wait for receipts, and `retries` do not apply to them.
 
-        With an edition, a failed record returns after a growing delay, and concurrent record handlers keep
-        the order of each key. Without one, it waits for the ack timeout, and each shard has one handler at
-        a time. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored
-        records, and raises a handler's failure.
+        A failed record returns after a growing delay, and concurrent record handlers keep the order of each
+        key. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored records,
+        and raises a handler's failure.
 
-        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered`, `order_by`,
-        `retries`, `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and
-        `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the
-        size of a batch. With `with_context`, the handler receives a `HandlerContext` as its second
-        argument. Handlers see the caller's context variables.
+        Takes the handler options, including `concurrency` (default 1), `ordered`, `order_by`, `retries`,
+        `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For
+        `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With
+        `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
+        caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1873,16 +1812,15 @@ class SyncConsumer(Generic[_T]):
         `Receipt`, a future or a collection of them, the batch is acknowledged only when that work has
         succeeded. The next call does not wait for receipts, and `retries` do not apply to them.
 
-        With an edition, a failed batch returns after a growing delay, and concurrent record handlers keep
-        the order of each key. Without one, it waits for the ack timeout, and each shard has one handler at
-        a time. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored
-        records, and raises a handler's failure.
+        A failed batch returns after a growing delay, and concurrent record handlers keep the order of each
+        key. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored records,
+        and raises a handler's failure.
 
-        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered`, `order_by`,
-        `retries`, `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and
-        `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the
-        size of a batch. With `with_context`, the handler receives a `HandlerContext` as its second
-        argument. Handlers see the caller's context variables.
+        Takes the handler options, including `concurrency` (default 1), `ordered`, `order_by`, `retries`,
+        `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For
+        `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With
+        `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
+        caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,
@@ -1932,16 +1870,15 @@ class SyncConsumer(Generic[_T]):
         `Receipt`, a future or a collection of them, the record is acknowledged only when that work has
         succeeded. The next call does not wait for receipts, and `retries` do not apply to them.
 
-        With an edition, a failed record returns after a growing delay, and concurrent record handlers keep
-        the order of each key. Without one, it waits for the ack timeout, and each shard has one handler at
-        a time. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored
-        records, and raises a handler's failure.
+        A failed record returns after a growing delay, and concurrent record handlers keep the order of each
+        key. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored records,
+        and raises a handler's failure.
 
-        Takes the options of scope `handler`, including `concurrency` (default 1), `ordered`, `order_by`,
-        `retries`, `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and
-        `stop_timeout_ms`. For `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the
-        size of a batch. With `with_context`, the handler receives a `HandlerContext` as its second
-        argument. Handlers see the caller's context variables.
+        Takes the handler options, including `concurrency` (default 1), `ordered`, `order_by`, `retries`,
+        `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For
+        `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With
+        `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
+        caller's context variables.
 
         Each exception of the handler is logged to `hstreamdb.handler` with its traceback, and passed to
         `on_failure` as a `HandlerFailure`. That function returns `"skip"`, `"acknowledge"`, `"nack"`,

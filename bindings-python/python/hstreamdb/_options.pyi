@@ -3,7 +3,7 @@
 
 from datetime import timedelta
 from os import PathLike
-from typing import Mapping, Sequence, Union
+from typing import Mapping, Union
 
 from typing_extensions import Literal, TypedDict
 
@@ -12,7 +12,6 @@ from ._native import Offset, StreamPosition
 FailureAction = Literal["skip", "acknowledge", "stop", "nack", "reject"]
 
 class ClientOptions(TypedDict, total=False):
-    edition: Union[int, None]
     lazy_connect: Union[bool, None]
     tls_ca_pem: Union[bytes, str, None]
     tls_cert_pem: Union[bytes, str, None]
@@ -29,7 +28,6 @@ class ClientOptions(TypedDict, total=False):
     host_mapping: Union[Mapping[str, str], None]
     total_timeout_ms: Union[int, timedelta, None]
     # Tuning
-    user_agent_lang: Union[str, None]
     request_timeout_ms: Union[int, timedelta, None]
     statement_timeout_ms: Union[int, timedelta, None]
     connect_timeout_ms: Union[int, timedelta, None]
@@ -43,25 +41,13 @@ class ClientOptions(TypedDict, total=False):
     max_receive_bytes: Union[int, None]
     channels_per_node: Union[int, None]
     http2_keepalive_ms: Union[int, timedelta, None]
-    # Compatibility
-    urls: Union[Sequence[str], None]
-    hosts: Union[Sequence[str], None]
-    #: Default: true since edition 2027, otherwise false.
-    native: Union[bool, None]
-    #: Default: true since edition 2027, otherwise false.
-    reconnect_after_fork: Union[bool, None]
-    #: Default: true since edition 2027, otherwise false.
-    retry_first_append: Union[bool, None]
-    #: Default: true since edition 2028, otherwise false.
-    retry_open: Union[bool, None]
-    tls: Union[bool, None]
+    edition: Union[int, None]
 
 class ProducerOptions(TypedDict, total=False):
     compression: Union[Literal["none", "gzip", "zstd"], None]
     when_full: Union[Literal["wait", "fail"], None]
     delivery_timeout_ms: Union[int, timedelta, None]
     name: Union[str, None]
-    #: Default: refuse since edition 2027, otherwise warn.
     on_misfit: Union[Literal["warn", "refuse", "ignore"], None]
     convert: Union[bool, None]
     # Tuning
@@ -78,14 +64,11 @@ class ProducerOptions(TypedDict, total=False):
     retry_base_ms: Union[int, timedelta, None]
     retry_max_ms: Union[int, timedelta, None]
     # Compatibility
-    #: Default: true since edition 2027, otherwise false.
-    flush_at_exit: Union[bool, None]
     allow_duplicates: Union[bool, None]
 
 class AppendOptions(TypedDict, total=False):
     compression: Union[Literal["none", "gzip", "zstd"], None]
     delivery_timeout_ms: Union[int, timedelta, None]
-    #: Default: refuse since edition 2027, otherwise warn.
     on_misfit: Union[Literal["warn", "refuse", "ignore"], None]
     convert: Union[bool, None]
     # Tuning
@@ -107,26 +90,18 @@ class ConsumerOptions(TypedDict, total=False):
     reconnect_timeout_ms: Union[int, timedelta, None]
     probe_interval_ms: Union[int, timedelta, None]
     lease_ms: Union[int, timedelta, None]
-    #: Default: 1000 since edition 2027, otherwise 0.
     nack_backoff_ms: Union[int, timedelta, None]
     auto_extend_ms: Union[int, timedelta, None]
-    # Compatibility
-    #: Default: true since edition 2027, otherwise false.
-    redeliver_on_lease_end: Union[bool, None]
-    subscription_span_names: Union[bool, None]
 
 class HandlerOptions(TypedDict, total=False):
     concurrency: Union[int, None]
     ordered: Union[bool, None]
-    #: Default: auto since edition 2027, otherwise shard.
     order_by: Union[Literal["shard", "key", "auto"], None]
     batch_max_records: Union[int, None]
     batch_max_bytes: Union[int, None]
     batch_max_wait_ms: Union[int, timedelta, None]
     retries: Union[int, None]
-    #: Default: 120000 since edition 2028, otherwise 0.
     hold_key_ms: Union[int, timedelta, None]
-    #: Default: nack since edition 2027, otherwise skip.
     on_error: Union[Literal["skip", "acknowledge", "stop", "nack", "reject"], None]
     call_timeout_ms: Union[int, timedelta, None]
     until_caught_up: Union[bool, None]
@@ -134,20 +109,13 @@ class HandlerOptions(TypedDict, total=False):
     # Tuning
     retry_base_ms: Union[int, timedelta, None]
     retry_max_ms: Union[int, timedelta, None]
+    on_unreadable: Union[Literal["acknowledge", "skip", "stop", "nack", "reject"], None]
     max_ack_extension_ms: Union[int, timedelta, None]
-    cancel_overdue: Union[bool, None]
     max_overdue_ms: Union[int, timedelta, None]
     max_overdue_handlers: Union[int, None]
     rerun_abandoned: Union[bool, None]
-    stop_timeout_ms: Union[int, timedelta, None]
-    # Compatibility
-    #: Default: nack since edition 2027, otherwise acknowledge.
-    on_unreadable: Union[Literal["acknowledge", "skip", "stop", "nack", "reject"], None]
-    expect: Union[Literal["any", "raw", "hrecord"], None]
-    #: Default: true since edition 2028, otherwise false.
-    stop_lets_jobs_finish: Union[bool, None]
-    #: Default: true since edition 2027, otherwise false.
     stop_waits_for_calls: Union[bool, None]
+    stop_timeout_ms: Union[int, timedelta, None]
 
 class ReaderOptions(TypedDict, total=False):
     from_: Union[Offset, StreamPosition, None]
@@ -170,17 +138,14 @@ class PolledReaderOptions(TypedDict, total=False):
 
 class StreamOptions(TypedDict, total=False):
     replication_factor: Union[int, None]
-    #: Default: 0 since edition 2027, otherwise 86400.
     backlog_duration_secs: Union[int, timedelta, None]
     shard_count: Union[int, None]
     retention_bytes: Union[int, None]
-    #: Default: true since edition 2027, otherwise false.
-    exist_ok: Union[bool, None]
+    if_not_exists: Union[bool, None]
     idempotency_window_secs: Union[int, timedelta, None]
 
 class SubscriptionOptions(TypedDict, total=False):
     ack_timeout_secs: Union[int, timedelta, None]
-    #: Default: earliest since edition 2027, otherwise latest.
     offset: Union[Literal["earliest", "latest"], None]
     max_deliveries: Union[int, None]
     dead_letter_stream: Union[str, None]
@@ -189,8 +154,7 @@ class SubscriptionOptions(TypedDict, total=False):
     strict_order: Union[bool, None]
     shared: Union[bool, None]
     hold_records: Union[bool, None]
-    #: Default: true since edition 2027, otherwise false.
-    exist_ok: Union[bool, None]
+    if_not_exists: Union[bool, None]
     # Tuning
     max_unacked_records: Union[int, None]
     # Compatibility

@@ -29,11 +29,10 @@ def converts(producer: Any, convert: bool) -> bool:
 
 def append_rows(producer: Any, rows: List[Dict[str, Any]], keys: Any, convert: bool, on_misfit: OnMisfit) -> Any:
     """Returns the result of `producer.append_many`."""
-    is_asyncio, is_blocking = type(producer) is Producer, type(producer) is SyncProducer
-    checks_first = convert or on_misfit is not None
-    if not checks_first and (is_asyncio or is_blocking):
-        checks_first = producer._fit_request(False, None).needs_declaration
-    encoder = json.JSONEncoder(skipkeys=not converts(producer, convert), allow_nan=not checks_first)
+    if type(producer) not in (Producer, SyncProducer):
+        # A test's substitute has no declaration.
+        return producer.append_many(rows, keys)
+    encoder = json.JSONEncoder(skipkeys=not converts(producer, convert), allow_nan=False)
 
     def fitted() -> List[Any]:
         texts = (_encode(encoder, index, row) for index, row in enumerate(rows))
@@ -43,17 +42,9 @@ def append_rows(producer: Any, rows: List[Dict[str, Any]], keys: Any, convert: b
     async def append_fitted() -> Any:
         return await producer.append_many(await asyncio.get_running_loop().run_in_executor(None, fitted), keys)
 
-    if checks_first:
-        return asyncio.ensure_future(append_fitted()) if is_asyncio else producer.append_many(fitted(), keys)
-    # Otherwise the check follows the append, which thus keeps its place among the caller's other appends.
-    result = producer.append_many(FrameRows(rows) if is_asyncio or is_blocking else rows, keys)
-    if is_asyncio:
-        check = asyncio.get_running_loop().run_in_executor(None, fitted)
-        # It fails only if the client has been closed.
-        check.add_done_callback(lambda done: done.cancelled() or done.exception())
-    elif is_blocking:
-        fitted()
-    return result
+    if type(producer) is Producer:
+        return asyncio.ensure_future(append_fitted())
+    return producer.append_many(fitted(), keys)
 
 
 def _encode(encoder: json.JSONEncoder, index: int, row: Dict[str, Any]) -> str:

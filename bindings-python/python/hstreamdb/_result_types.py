@@ -136,7 +136,7 @@ class StreamStorage(_StreamStorage):
     earlier_records_expire_ms: Optional[int] = None
     #: An explanation for the user, if the holds do not protect all records yet.
     notice: Optional[str] = None
-    #: Time for which the stream remembers an idempotency key, in seconds, if the server supports such keys.
+    #: Time for which the stream remembers an idempotency key, in seconds.
     idempotency_window_secs: Optional[int] = None
 
     def __new__(

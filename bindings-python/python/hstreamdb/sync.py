@@ -1,7 +1,7 @@
 """Blocking HStreamDB client, whose `SyncClient` and so on have the methods of :mod:`hstreamdb`.
 
 >>> import hstreamdb.sync
->>> with hstreamdb.sync.connect(url, edition=2028) as client:
+>>> with hstreamdb.sync.connect(url) as client:
 ...     stream = client.create_stream("readings", shard_count=2)
 ...     with client.producer("readings") as producer:
 ...         ids = producer.append_many([b"1", b"2", b"3"], keys="sensor-7")

@@ -3,7 +3,7 @@
 import hashlib
 from typing import Any, Iterable, Optional, Tuple
 
-from ._native import hrecord_encode
+from ._native import HRecord
 from .resources import Shard
 
 __all__ = ["encode_payload", "find_shard_id"]
@@ -22,7 +22,7 @@ def encode_payload(payload: Any) -> Tuple[bytes, int]:
     if isinstance(payload, str):
         return payload.encode("utf-8"), RAW
     if isinstance(payload, dict):
-        return hrecord_encode(payload), JSON
+        return bytes(HRecord(payload)), JSON
     if isinstance(payload, tuple):
         encoded, kind = payload
         return encoded, kind

@@ -269,7 +269,7 @@ impl TableAppend {
             .fields()
             .iter()
             .any(|field| matches!(field.data_type(), DataType::Timestamp(_, None)));
-        if has_naive_times && fitting.is_none() && self.caller.is_native() {
+        if has_naive_times && fitting.is_none() {
             NAIVE_TIMES.give(py);
         }
         let empty = arrow_array::RecordBatch::new_empty(batches.schema.clone());

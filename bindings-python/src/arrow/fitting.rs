@@ -86,11 +86,6 @@ impl FitRequest {
         Ok(self.options(py)?.converts)
     }
 
-    #[getter]
-    fn needs_declaration(&self, py: Python<'_>) -> PyResult<bool> {
-        Ok(self.options(py)?.needs_declaration())
-    }
-
     /// Checks rows of JSON text, which it reads only if there is a declaration. Returns the converted rows, if any.
     fn run(&self, py: Python<'_>, rows: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
         self.caller.check(py)?;

@@ -8,26 +8,24 @@ use pyo3::prelude::*;
 #[allow(clippy::too_many_arguments)]
 #[pymethods]
 impl ClientBase {
-    /// Creates a stream and returns it.
+    /// Creates a stream unless it exists, and returns it.
     ///
     /// Result: `Stream`.
     ///
-    /// Raises `AlreadyExistsError`; `FailedPreconditionError` if the stream may exist and has another
-    /// number of shards; `InvalidArgumentError` if the server rejects the name or an option;
-    /// `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`; or,
-    /// like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+    /// Raises `AlreadyExistsError` only if `if_not_exists` is false; `FailedPreconditionError` if the
+    /// stream exists with another number of shards; `InvalidArgumentError` if the server rejects the name
+    /// or an option; `UnimplementedError` if the server does not support one of the options;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     ///
     /// Options:
     /// - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
     ///   servers keep one.
-    /// - `backlog_duration_secs`: Retention time: how long the server keeps records. 0: no limit. Default:
-    ///   0 since edition 2027, otherwise 86400.
+    /// - `backlog_duration_secs=0`: Retention time: how long the server keeps records. 0: no limit.
     /// - `shard_count=1`: Number of shards. Each shard stores the records of one range of key hashes.
     /// - `retention_bytes=0`: Size of the whole stream above which its oldest records are deleted. 0: no
     ///   limit. Requires server support.
-    /// - `exist_ok`: Succeed if the stream exists, and leave it unchanged. If a given shard_count differs,
-    ///   the call fails. If another given option differs, the client logs a warning. Default: True since
-    ///   edition 2027, otherwise False.
+    /// - `if_not_exists=True`: Succeed if the stream exists, and leave it unchanged. If a given shard_count
+    ///   differs, the call fails. If another given option differs, the client logs a warning.
     /// - `idempotency_window_secs`: Time for which the stream remembers an idempotency key; at most the
     ///   retention time. Default: 120. Requires server support.
     #[pyo3(signature = (name, *, timeout = None, **options))]
@@ -393,9 +391,8 @@ impl ClientBase {
     /// Options:
     /// - `ack_timeout_secs=600`: If a delivered record is not acknowledged within this time, the server
     ///   redelivers it.
-    /// - `offset`: Start position of a new subscription. earliest: the oldest record of the stream; latest:
-    ///   the next record that is appended. Default: "earliest" since edition 2027, otherwise "latest". One
-    ///   of `"earliest"`, `"latest"`.
+    /// - `offset="earliest"`: Start position of a new subscription. earliest: the oldest record of the
+    ///   stream; latest: the next record that is appended. One of `"earliest"`, `"latest"`.
     /// - `max_deliveries=0`: After this many deliveries without an acknowledgement, the server moves a
     ///   record to dead_letter_stream, which must be set. 0: no limit. Requires server support.
     /// - `dead_letter_stream`: Stream for records that are rejected or have reached max_deliveries. It must
@@ -414,9 +411,9 @@ impl ClientBase {
     /// - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,
     ///   beyond the retention time and the size limit. A trim of held records needs force. Requires server
     ///   support, and the right to manage the stream.
-    /// - `exist_ok`: Succeed if the subscription exists, and leave it unchanged. If its stream, or a given
-    ///   strict_order or shared, differs, the call fails. If another given option differs, the client logs
-    ///   a warning. Default: True since edition 2027, otherwise False.
+    /// - `if_not_exists=True`: Succeed if the subscription exists, and leave it unchanged. If its stream,
+    ///   or a given strict_order or shared, differs, the call fails. If another given option differs, the
+    ///   client logs a warning.
     /// - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
     ///   consumers. The server splits larger batches. 0: nothing is delivered.
     /// - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
@@ -577,9 +574,8 @@ impl ClientBase {
     /// Result: `str`.
     ///
     /// Raises `NotFoundError` also if the queue has no such job, or for the id of a duplicate;
-    /// `FailedPreconditionError` if a node runs a release before 0.9, or at a limit of the cancellations or
-    /// the search; `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`,
-    /// `TimeoutError` or `ClosedError`.
+    /// `FailedPreconditionError` at a limit of the cancellations or the search; `UnimplementedError`;
+    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (queue, id, *, include_dead = None, timeout = None))]
     fn cancel_job<'py>(
         &self,
@@ -598,9 +594,8 @@ impl ClientBase {
     /// Result: `RecordId`.
     ///
     /// Raises `NotFoundError` also if the job is neither in a back-off nor dead; `FailedPreconditionError`
-    /// if its dead letter has been retried before, or a node runs a release before 0.9;
-    /// `UnimplementedError`; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError`
-    /// or `ClosedError`.
+    /// if its dead letter has been retried before; `UnimplementedError`; `OutcomeUnknownError`; or, like
+    /// every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
     #[pyo3(signature = (queue, id, *, timeout = None))]
     fn retry_job<'py>(
         &self,
@@ -884,8 +879,8 @@ impl ClientBase {
 
     /// Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW …
     /// AS SELECT …`. Prefer `execute`, unless you need to choose the query's name or a `namespace`, which
-    /// is a prefix for the names in the statement. The query runs until it is terminated. It processes new
-    /// records, or all records with an edition or `WITH (START = EARLIEST)`.
+    /// is a prefix for the names in the statement. The query runs until it is terminated. It includes the
+    /// stored records, unless it has `WITH (START = LATEST)`.
     ///
     /// Result: `Query`.
     ///
@@ -987,32 +982,6 @@ impl ClientBase {
         self.call(py, "delete_query", timeout, named_values![query])
     }
 
-    /// Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
-    /// and times have type labels such as `{"$numberLong": "22"}`. Prefer `execute`, which returns plain
-    /// values and the outcome of a change. `params` has the values for the placeholders of an `INSERT …
-    /// VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with `WITH (WAIT =
-    /// TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
-    ///
-    /// Result: `List[Dict[str, Any]]`.
-    ///
-    /// With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values
-    /// instead of labels.
-    ///
-    /// Raises `InvalidArgumentError` if the server rejects the statement; `NotFoundError`;
-    /// `AlreadyExistsError`; `InternalError` if execution fails; `UnimplementedError`;
-    /// `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (sql, params = None, *, timeout = None, native = None))]
-    fn execute_query<'py>(
-        &self,
-        py: Python<'py>,
-        sql: String,
-        params: Option<Params>,
-        timeout: Option<Seconds>,
-        native: Option<bool>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        self.call_for_rows(py, "execute_query", timeout, native, named_values![sql, params])
-    }
-
     /// Returns the name that a `SELECT` reads from, without checking that it is a view. Returns no value if
     /// this client version does not know the kind of statement.
     ///
@@ -1072,30 +1041,6 @@ impl ClientBase {
         timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
         self.call(py, "delete_view", timeout, named_values![view, ignore_missing])
-    }
-
-    /// Runs a `SELECT` on a view and returns one row for each matching group, with type labels. Prefer
-    /// `execute`, which returns plain values and results of any size. Use this call if you need the labels,
-    /// or `namespace`, which is a prefix for the names in the statement.
-    ///
-    /// Result: `List[Dict[str, Any]]`.
-    ///
-    /// With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values
-    /// instead of labels.
-    ///
-    /// Raises `InvalidArgumentError` if the statement is not a `SELECT`; `NotFoundError` if it does not
-    /// name a view; `InternalError` if execution fails; `UnimplementedError`; or, like every call,
-    /// `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (sql, *, namespace = None, timeout = None, native = None))]
-    fn execute_view_query<'py>(
-        &self,
-        py: Python<'py>,
-        sql: String,
-        namespace: Option<String>,
-        timeout: Option<Seconds>,
-        native: Option<bool>,
-    ) -> PyResult<Bound<'py, PyAny>> {
-        self.call_for_rows(py, "execute_view_query", timeout, native, named_values![sql, namespace])
     }
 
     /// Registers the schema of a stream. Upstream servers silently keep an existing schema, so unregister
@@ -1594,8 +1539,8 @@ impl ClientBase {
         self.call(py, "admin_command", timeout, named_values![command, node])
     }
 
-    /// Returns statistics of one node. `stats` holds names from `stat_table()`. Each node counts only the
-    /// calls that it serves; for cluster totals, use `get_stats_all_nodes`. Errors for individual
+    /// Returns statistics of one node. `stats` holds names from the table of statistics. Each node counts
+    /// only the calls that it serves; for cluster totals, use `get_stats_all_nodes`. Errors for individual
     /// statistics are part of the result.
     ///
     /// `node`: `"host:port"` or a `Node`.

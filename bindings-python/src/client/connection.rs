@@ -3,10 +3,7 @@
 use crate::{
     caller::Caller, errors, fork_guard::ForkGuard, gate, listener::Callback, lock::lock, logs, providers,
 };
-use hstreamdb::{
-    Client, ClientBuilder,
-    bindings::{is_native, lazy_client, reconnects_after_fork},
-};
+use hstreamdb::{Client, ClientBuilder, bindings::lazy_client};
 use pyo3::prelude::*;
 use std::sync::{
     Arc, Mutex,
@@ -37,7 +34,7 @@ pub struct Connection {
 
 impl Connection {
     fn new(core: Client, caller: Caller) -> Arc<Self> {
-        Arc::new(Connection { caller: caller.with_native(is_native(&core)), core: ForkGuard::new(core) })
+        Arc::new(Connection { caller, core: ForkGuard::new(core) })
     }
 }
 
@@ -46,14 +43,17 @@ pub struct ConnectionSlot {
     arguments: Arguments,
     /// Locked only while holding the GIL, and therefore never during a fork.
     current: Mutex<Arc<Connection>>,
-    /// `reconnect_after_fork`, until the client closes. A child must not lock the inherited client to find that out.
+    /// Whether the client has not begun to close. A child must not lock the inherited client to find that out.
     reconnects: AtomicBool,
 }
 
 impl ConnectionSlot {
     pub fn new(arguments: Arguments, core: Client, caller: Caller) -> Self {
-        let reconnects = reconnects_after_fork(&core).into();
-        ConnectionSlot { arguments, current: Mutex::new(Connection::new(core, caller)), reconnects }
+        ConnectionSlot {
+            arguments,
+            current: Mutex::new(Connection::new(core, caller)),
+            reconnects: true.into(),
+        }
     }
 
     fn is_replaceable(&self, connection: &Connection) -> bool {

@@ -2,8 +2,7 @@
 
 use super::ClientBase;
 use crate::{
-    dict_decoder::DictDecoder, parameters::parameters_of, reports, row_codec, row_values,
-    value_form::ValueForm,
+    codec::Codec, dict_decoder::DictDecoder, parameters::parameters_of, reports, row_codec, row_values,
 };
 use hstreamdb::{Error, ErrorKind, ReceivedBatch, bindings::QueryDelivery};
 use pyo3::{IntoPyObjectExt as _, prelude::*};
@@ -18,24 +17,23 @@ impl ClientBase {
     /// `params` is a sequence for the placeholders `$1` and `?`, or a mapping for `$name` and `:name`. The server
     /// binds the values, so they need no quoting.
     ///
-    /// Each row is a `dict`, or the value of the `codec`. With an edition or `native=True`, a dict has `datetime`,
-    /// `date`, `time`, `timedelta`, `Decimal` and `bytes` values. Otherwise it has JSON values.
+    /// Each row is a `dict`, or the value of the `codec`. A dict has `datetime`, `date`, `time`, `timedelta`,
+    /// `Decimal` and `bytes` values.
     ///
     /// Issues the server's warnings as `QueryWarning`. Raises the statement's error, which has a `sqlstate`,
     /// `CodecError` for an invalid row, or `OutcomeUnknownError` if a change was sent and no response arrived.
-    #[pyo3(signature = (sql, params = None, *, native = None, codec = None))]
+    #[pyo3(signature = (sql, params = None, *, codec = None))]
     fn execute<'py>(
         &self,
         py: Python<'py>,
         sql: String,
         params: Option<&Bound<'_, PyAny>>,
-        native: Option<bool>,
         codec: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let client = self.connection.get(py)?;
         let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
         let core = client.core.clone();
-        let form = client.caller.form(codec, native)?;
+        let codec = Codec::of(codec)?;
         let outcome = async move {
             let result = QueryDelivery::execute(&core, &sql, &parameters).await?;
             Ok((all_batches(&result).await?, result))
@@ -47,7 +45,7 @@ impl ClientBase {
                 py.import("warnings")?.call_method1("warn", (&warning,))?;
                 warnings.push(warning);
             }
-            let rows = rows_of(py, &batches, &form)
+            let rows = rows_of(py, &batches, codec.as_ref())
                 .inspect_err(|error| _ = error.value(py).setattr("may_have_been_applied", true))?;
             let fields = (rows, result.query().row_count(), result.query().columns(), warnings);
             py.import("hstreamdb.query_result")?.call_method1("QueryResult", fields).map(Bound::unbind)
@@ -73,8 +71,12 @@ async fn all_batches(result: &QueryDelivery) -> hstreamdb::Result<Vec<ReceivedBa
     Ok(all)
 }
 
-fn rows_of<'py>(py: Python<'py>, batches: &[ReceivedBatch], form: &ValueForm) -> PyResult<Bound<'py, PyAny>> {
-    let Some(codec) = &form.codec else { return row_values::list_of(py, batches, form.native) };
+fn rows_of<'py>(
+    py: Python<'py>,
+    batches: &[ReceivedBatch],
+    codec: Option<&Codec>,
+) -> PyResult<Bound<'py, PyAny>> {
+    let Some(codec) = codec else { return row_values::list_of(py, batches) };
     let mut decoder = DictDecoder::new(py);
     let rows = row_codec::encoded_rows(py, batches)?.bind(py).try_iter()?;
     rows.map(|row| row_codec::decode(codec, &mut decoder, &row?))

@@ -2,8 +2,8 @@
 
 use super::ClientBase;
 use crate::{
-    arguments, consumer::ConsumerBase, keys::Key, parameters::parameters_of, polled_reader::PolledReaderBase,
-    producer::ProducerBase, reader::ReaderBase, rows::RowsBase,
+    arguments, codec::Codec, consumer::ConsumerBase, keys::Key, parameters::parameters_of,
+    polled_reader::PolledReaderBase, producer::ProducerBase, reader::ReaderBase, rows::RowsBase,
 };
 use hstreamdb::{Client, ConsumerBuilder, PolledReaderBuilder, ProducerBuilder, ReaderBuilder};
 use pyo3::{prelude::*, types::PyDict};
@@ -20,14 +20,7 @@ impl ClientBase {
         let client = self.connection.get(py)?;
         let builder = arguments::apply(py, builder(&client.core), options, ReaderBuilder::set)?;
         let follows_by_default = !builder.is_bounded() && options.is_none_or(PyDictMethods::is_empty);
-        ReaderBase::make(
-            py,
-            builder,
-            &client.caller,
-            stream,
-            client.caller.form(codec, None)?,
-            follows_by_default,
-        )
+        ReaderBase::make(py, builder, &client.caller, stream, Codec::of(codec)?, follows_by_default)
     }
 }
 
@@ -35,7 +28,7 @@ impl ClientBase {
 impl ClientBase {
     /// Creates a producer for a stream.
     ///
-    /// Takes the options of scope `producer` in `option_table()`, such as `batch_max_records`, `batch_max_age_ms`,
+    /// Takes the producer options, such as `batch_max_records`, `batch_max_age_ms`,
     /// `compression` and `flow_control_bytes`. `on_batch` receives a `BatchReport` for every batch. It runs on the
     /// event loop, or on a callback thread with `hstreamdb.sync`.
     ///
@@ -52,21 +45,18 @@ impl ClientBase {
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
         let client = self.connection.get(py)?;
-        let builder = arguments::apply(py, client.core.producer(stream), options, ProducerBuilder::set)?;
-        ProducerBase::make(
+        let builder = arguments::apply(
             py,
-            builder,
-            &client.core,
-            &client.caller,
-            stream,
-            client.caller.form(codec, None)?,
-            on_batch,
-        )
+            self.core_for_opening(&client).producer(stream),
+            options,
+            ProducerBuilder::set,
+        )?;
+        ProducerBase::make(py, builder, &client.core, &client.caller, stream, Codec::of(codec)?, on_batch)
     }
 
     /// Creates a consumer for a subscription.
     ///
-    /// Takes the options of scope `consumer` in `option_table()`, such as `name`, `prefetch_bytes`, `lease_ms` and
+    /// Takes the consumer options, such as `name`, `prefetch_bytes`, `lease_ms` and
     /// `auto_extend_ms`. `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a callback thread
     /// with `hstreamdb.sync`.
     ///
@@ -85,14 +75,7 @@ impl ClientBase {
         let client = self.connection.get(py)?;
         let builder =
             arguments::apply(py, client.core.consumer(subscription), options, ConsumerBuilder::set)?;
-        ConsumerBase::make(
-            py,
-            builder,
-            &client.caller,
-            subscription,
-            client.caller.form(codec, None)?,
-            on_event,
-        )
+        ConsumerBase::make(py, builder, &client.caller, subscription, Codec::of(codec)?, on_event)
     }
 
     /// Creates a reader for one shard. Options and errors as for `stream_reader`.
@@ -115,7 +98,7 @@ impl ClientBase {
     /// replay a stream: loop over its `records()`. It follows new records, unless `until="latest"` ends it after the
     /// stored ones.
     ///
-    /// Takes the options of scope `reader` in `option_table()`, such as `from_`, `until` and `max_batches`.
+    /// Takes the reader options, such as `from_`, `until` and `max_batches`.
     /// `from_` is `"earliest"`, `"latest"`, a `datetime`, milliseconds since 1970, a `timedelta` before now,
     /// or the `StreamPosition` of an earlier reader. Only the readers of one shard or key take a `RecordId`.
     /// `codec` is as for `consumer`.
@@ -179,7 +162,7 @@ impl ClientBase {
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
         let client = self.connection.get(py)?;
-        let builder = client.core.polled_reader(stream, shard_id);
+        let builder = self.core_for_opening(&client).polled_reader(stream, shard_id);
         let builder = arguments::apply(py, builder, options, PolledReaderBuilder::set)?;
         PolledReaderBase::make(py, builder, &client.caller, stream, shard_id)
     }
@@ -192,24 +175,23 @@ impl ClientBase {
     /// garbage-collected. Without `EMIT CHANGES`, a `SELECT` from a view or without `FROM` ends after its
     /// last row.
     ///
-    /// `params`, `native` and `codec` are as for `execute`. An invalid row raises `CodecError` after the rows before
+    /// `params` and `codec` are as for `execute`. An invalid row raises `CodecError` after the rows before
     /// it. Reading issues a `QueryWarning` if rows were dropped.
     ///
     /// Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator raises the
     /// errors of the statement.
-    #[pyo3(signature = (sql, params = None, *, native = None, codec = None))]
+    #[pyo3(signature = (sql, params = None, *, codec = None))]
     fn query(
         &self,
         py: Python<'_>,
         sql: &str,
         params: Option<&Bound<'_, PyAny>>,
-        native: Option<bool>,
         codec: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
         let client = self.connection.get(py)?;
-        let form = client.caller.form(codec, native)?;
-        RowsBase::make(py, &client.core, &client.caller, sql, parameters, form, false)
+        let codec = Codec::of(codec)?;
+        RowsBase::make(py, &client.core, &client.caller, sql, parameters, codec, false)
     }
 
     /// Runs a `SELECT` over stored data, so the rows always end. The arguments and the rows are those of `query`.
@@ -220,18 +202,17 @@ impl ClientBase {
     /// the iterator cancels it on the server.
     ///
     /// The iterator raises `InvalidArgumentError` if the statement has `EMIT CHANGES` or exceeds its memory limit.
-    #[pyo3(signature = (sql, params = None, *, native = None, codec = None))]
+    #[pyo3(signature = (sql, params = None, *, codec = None))]
     fn select(
         &self,
         py: Python<'_>,
         sql: &str,
         params: Option<&Bound<'_, PyAny>>,
-        native: Option<bool>,
         codec: Option<&Bound<'_, PyAny>>,
     ) -> PyResult<Py<PyAny>> {
         let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
         let client = self.connection.get(py)?;
-        let form = client.caller.form(codec, native)?;
-        RowsBase::make(py, &client.core, &client.caller, sql, parameters, form, true)
+        let codec = Codec::of(codec)?;
+        RowsBase::make(py, &client.core, &client.caller, sql, parameters, codec, true)
     }
 }

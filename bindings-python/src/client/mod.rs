@@ -16,16 +16,19 @@ use crate::{
     events::EventsBase,
     gate, handle, handler_context,
     listener::Callback,
-    logs, resources, row_values,
+    logs, resources,
     tracer::Tracer,
 };
-use connection::{Arguments, ConnectionSlot};
-use hstreamdb::{ClientBuilder, bindings::Value};
+use connection::{Arguments, Connection, ConnectionSlot};
+use hstreamdb::{
+    ClientBuilder,
+    bindings::{Value, upstream_client, with_language},
+};
 use pyo3::{
     prelude::*,
     types::{PyDict, PyTuple},
 };
-use std::time::Duration;
+use std::{borrow::Cow, sync::Arc, time::Duration};
 
 /// How long leaving the `with` block waits for producers and consumers.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,7 +36,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Base class of `Client` and `SyncClient`.
 #[pyclass(frozen, subclass, module = "hstreamdb._native", name = "_Client")]
 pub struct ClientBase {
-    connection: ConnectionSlot,
+    connection: Arc<ConnectionSlot>,
+    /// Whether this is the handle through which the upstream API makes its calls.
+    is_upstream: bool,
 }
 
 /// A connected client, returned by `hstreamdb.connect`. `async with` closes it.
@@ -63,10 +68,7 @@ pub struct Client;
 pub struct SyncClient;
 
 fn arguments_of(py: Python<'_>, url: &str, options: Option<&Bound<'_, PyDict>>) -> PyResult<Arguments> {
-    let builder = hstreamdb::Client::builder()
-        .url(url)
-        .set("user_agent_lang", "python")
-        .map_err(|error| errors::raise(py, &error))?;
+    let builder = with_language(hstreamdb::Client::builder().url(url), "python");
     // Callbacks and the tracer provider are not in the option table.
     let plain = options.map_or_else(|| Ok(PyDict::new(py)), PyDictMethods::copy)?;
     let take = |name: &str| {
@@ -95,7 +97,8 @@ fn connect_as<'py>(
     logs::start(py);
     let of_client = caller.clone();
     caller.call(py, async move { builder.connect().await }, move |py, core| {
-        let base = ClientBase { connection: ConnectionSlot::new(arguments, core, of_client.clone()) };
+        let connection = Arc::new(ConnectionSlot::new(arguments, core, of_client.clone()));
+        let base = ClientBase { connection, is_upstream: false };
         handle::make(py, base, &of_client, Client, SyncClient)
     })
 }
@@ -155,28 +158,16 @@ impl ClientBase {
         timeout: Option<Seconds>,
         given: Vec<(String, Value)>,
     ) -> PyResult<Bound<'py, PyAny>> {
-        self.call_for_rows(py, name, timeout, Some(false), given)
-    }
-
-    /// Like `call`. With `native`, the result is a list of rows whose type labels become native values.
-    fn call_for_rows<'py>(
-        &self,
-        py: Python<'py>,
-        name: &'static str,
-        timeout: Option<Seconds>,
-        native: Option<bool>,
-        given: Vec<(String, Value)>,
-    ) -> PyResult<Bound<'py, PyAny>> {
         let timeout = durations::timeout(timeout)?;
         let client = self.connection.get(py)?;
-        let native = native.unwrap_or(client.caller.is_native());
-        let plain = resources::result_of(name, &given);
-        let result = move |py: Python<'_>, value| match value {
-            Value::List(rows) if native => row_values::of_labelled(py, &rows),
-            value => plain(py, value),
-        };
+        let result = resources::result_of(name, &given);
         let call = client.core.prepare_call(timeout, name, given);
         client.caller.call(py, call.map_err(|error| arguments::refusal(py, &error))?, result)
+    }
+
+    /// Returns the core client that opens producers and readers. That of the upstream API fails promptly in an outage.
+    fn core_for_opening<'a>(&self, client: &'a Connection) -> Cow<'a, hstreamdb::Client> {
+        if self.is_upstream { Cow::Owned(upstream_client(&client.core)) } else { Cow::Borrowed(&client.core) }
     }
 
     /// Returns the core client for a local call. Fails at exit, and if it belongs to another process.
@@ -220,6 +211,12 @@ impl ClientBase {
             values.set_item(name, (took.count, took.total.as_secs_f64(), took.longest.as_secs_f64()))?;
         }
         Ok(values)
+    }
+
+    /// Internal: returns the handle of this client for the upstream API.
+    fn _for_upstream(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
+        let base = ClientBase { connection: Arc::clone(&self.connection), is_upstream: true };
+        handle::make(py, base, &self.connection.get(py)?.caller, Client, SyncClient)
     }
 
     /// Whether `close` has finished.

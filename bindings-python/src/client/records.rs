@@ -1,6 +1,6 @@
 //! Client methods that append without a producer.
 
-use super::{ClientBase, connection::Connection};
+use super::ClientBase;
 use crate::{
     annotations::Annotations,
     append_loop, arguments,
@@ -8,7 +8,6 @@ use crate::{
     durations::{self, Seconds},
     receipt::all_ids,
     tracer::Append,
-    value_form::ValueForm,
 };
 use hstreamdb::{
     RecordBatch,
@@ -19,7 +18,7 @@ use pyo3::{
     types::{PyDict, PyList, PyTuple},
 };
 
-impl Connection {
+impl ClientBase {
     fn append_records<'py>(
         &self,
         py: Python<'py>,
@@ -29,20 +28,21 @@ impl Connection {
         options: Option<&Bound<'py, PyDict>>,
         append: Append,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let client = self.connection.get(py)?;
         let mut options = arguments::apply(py, AppendOptions::new(), options, AppendOptions::set)?;
         if let Some(timeout) = durations::timeout(timeout)? {
             let millis = i64::try_from(timeout.as_micros().div_ceil(1000)).unwrap_or(i64::MAX);
             options =
                 options.set("delivery_timeout_ms", millis).map_err(|error| arguments::refusal(py, &error))?;
         }
-        self.caller.check(py)?;
-        let (batch, span) = match self.caller.tracer() {
+        client.caller.check(py)?;
+        let (batch, span) = match client.caller.tracer() {
             Some(tracer) => {
                 tracer.start_send(py, &stream, &batch, append).map(|(batch, span)| (batch, Some(span)))?
             }
             None => (batch, None),
         };
-        let appending = append_batch(&self.core, &stream, batch, options);
+        let appending = append_batch(&self.core_for_opening(&client), &stream, batch, options);
         let call = async move {
             let outcome = appending.await;
             if let Some(span) = span {
@@ -50,10 +50,10 @@ impl Connection {
             }
             outcome
         };
-        let result = self.caller.call(py, call, move |py, outcome| {
+        let result = client.caller.call(py, call, move |py, outcome| {
             if append == Append::Single { append_loop::end(py, outcome) } else { all_ids(py, outcome) }
         });
-        self.caller.flush_spans(py)?;
+        client.caller.flush_spans(py)?;
         result
     }
 }
@@ -89,12 +89,10 @@ impl ClientBase {
         options: Option<&Bound<'py, PyDict>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let codec = Codec::of_or_model(codec, Some(payload))?;
-        let client = self.connection.get(py)?;
-        let form = ValueForm { codec, native: client.caller.is_native() };
-        let batch = arguments::single(&form, payload, key, attributes)?;
+        let batch = arguments::single(codec.as_ref(), payload, key, attributes)?;
         let batch = Annotations { idempotency_key, deliver_at, delay }.for_one(batch)?;
         append_loop::begin(py);
-        client.append_records(py, stream, batch, timeout, options, Append::Single)
+        self.append_records(py, stream, batch, timeout, options, Append::Single)
     }
 
     /// Appends records in order and returns their ids once all are stored.
@@ -125,10 +123,8 @@ impl ClientBase {
         let is_list = payloads.is_instance_of::<PyList>() || payloads.is_instance_of::<PyTuple>();
         let first = is_list.then(|| payloads.get_item(0).ok()).flatten();
         let codec = Codec::of_or_model(codec, first.as_ref())?;
-        let client = self.connection.get(py)?;
-        let form = ValueForm { codec, native: client.caller.is_native() };
-        let batch = arguments::batch(&form, payloads, keys, attributes)?;
+        let batch = arguments::batch(codec.as_ref(), payloads, keys, attributes)?;
         let batch = Annotations { idempotency_key: idempotency_keys, deliver_at, delay }.for_many(batch)?;
-        client.append_records(py, stream, batch, timeout, options, Append::Bulk)
+        self.append_records(py, stream, batch, timeout, options, Append::Bulk)
     }
 }

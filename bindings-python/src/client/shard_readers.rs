@@ -30,12 +30,11 @@ impl ClientBase {
         let wait = wait.duration("wait")?;
         let client = self.connection.get(py)?;
         let core = client.core.clone();
-        let form = client.caller.form(None, None)?;
         let read = async move { core.read_shard_reader(&reader_id, max_batches, wait).await };
         client.caller.call(py, read, move |py, batches| {
             let batches: Vec<_> = batches
                 .into_iter()
-                .map(|batch| Py::new(py, ReceivedBatch::new(batch, None, form.clone())))
+                .map(|batch| Py::new(py, ReceivedBatch::new(batch, None, None)))
                 .collect::<PyResult<_>>()?;
             PyList::new(py, batches)?.into_py_any(py)
         })

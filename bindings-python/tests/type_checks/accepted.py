@@ -10,6 +10,8 @@ from typing import Any, Dict, List, Literal, Optional, Union
 import hstreamdb
 import hstreamdb.sync
 from hstreamdb import HandlerContext, HandlerFailure, Producer, ReceivedRecord
+from hstreamdb.aio.client import insecure_client
+from hstreamdb.types import Record
 from pydantic import TypeAdapter
 from typing_extensions import assert_type
 
@@ -114,3 +116,13 @@ def blocking(client: hstreamdb.sync.SyncClient) -> None:
         consumer.run(lambda batch: consumer.stop())
         timeout: TimeoutError = hstreamdb.TimeoutError()
         print(timeout, producer.submit(b"1").result(SECOND))
+
+
+def arguments_without_effect() -> None:
+    hstreamdb.sync.connect("url", edition=2028)
+    ReceivedRecord({"n": 1}, native=True)
+
+
+async def upstream_names() -> Record:
+    client = await insecure_client()
+    return next(await client.read_reader("r", 1))

@@ -70,3 +70,8 @@ def blocking(consumer: hstreamdb.sync.SyncConsumer) -> None:
 def parameters(client: hstreamdb.sync.SyncClient) -> None:
     client.select("SELECT $1", "text")  # type: ignore[arg-type]
     client.query("SELECT $1", b"bytes")  # type: ignore[arg-type]
+
+
+def upstream_names() -> None:
+    print(hstreamdb.Record)  # type: ignore[attr-defined]
+    print(hstreamdb.insecure_client)  # type: ignore[attr-defined]

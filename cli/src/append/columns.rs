@@ -2,8 +2,9 @@
 
 use super::object;
 use super::outbox::Outbox;
-use super::record_mapping::{Key, RecordMapping, undecodable};
+use super::record_mapping::{Key, RecordMapping};
 use super::types::{self, Column};
+use crate::decoding::checked;
 use crate::formula::unguarded;
 use csv::ByteRecord;
 use encoding_rs::Encoding;
@@ -166,9 +167,5 @@ fn cells<'a>(
     row: &'a ByteRecord,
     decoded: Option<&'static Encoding>,
 ) -> impl Iterator<Item = Result<Cow<'a, str>, String>> {
-    row.iter().map(move |cell| {
-        let text = std::str::from_utf8(cell)
-            .map_err(|_| "is not UTF-8 text; --encoding names another encoding, such as windows-1252")?;
-        undecodable(text, decoded).map_or_else(|| Ok(unguarded(text)), Err)
-    })
+    row.iter().map(move |cell| checked(cell, decoded).map(unguarded))
 }

@@ -9,7 +9,7 @@ pub(crate) enum Format {
     /// One record per line
     Lines,
     /// JSON objects: one per line, spanning several lines, or in an array
-    #[value(alias = "jsonl", alias = "json")]
+    #[value(alias = "json")]
     Ndjson,
     /// JSON values that are stored as their text.
     #[value(skip)]

@@ -8,10 +8,9 @@ use super::outbox::{Chunk, Outbox};
 use super::record_mapping::{InvalidInput, Key, MAX_LINE_BYTES, RecordMapping};
 use super::sample::Sampled;
 use super::{binary_formats, json, lines, rows, whole};
+use crate::decoding::{self, HAS_NUL, READ_BYTES};
 use anyhow::{Context as _, Error, Result, bail};
 use encoding_rs::{Encoding, UTF_8};
-use encoding_rs_io::DecodeReaderBytesBuilder;
-use hstreamdb_proto::parse::encoding::{DETECTABLE, detect};
 use hstreamdb_proto::parse::lines::LineEnd;
 use std::cell::RefCell;
 use std::fs::File;
@@ -20,8 +19,8 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use tokio::sync::mpsc;
 
-/// Size of the read buffer.
-const READ_BYTES: usize = 64 << 10;
+/// Number of leading bytes in which a NUL byte shows that an input is not text.
+const INSPECTED_BYTES: usize = 1024;
 /// Maximum number of chunks queued for the producer.
 const MAX_QUEUED_CHUNKS: usize = 16;
 
@@ -50,20 +49,23 @@ impl Input {
         let input = Input { name, path: Some(path.to_owned()), size: about.is_file().then_some(about.len()) };
         if about.is_file() {
             // Check files before anything is appended. A pipe is checked later, because it can be read only once.
-            let mut start = BufReader::with_capacity(binary_formats::SIGNATURE_BYTES, input.open()?);
-            let start = beginning(&mut start).with_context(|| format!("cannot read {}", input.name))?;
+            let mut start = Vec::new();
+            let read = input.open()?.take(INSPECTED_BYTES as u64).read_to_end(&mut start);
+            read.with_context(|| format!("cannot read {}", input.name))?;
             input.check(&start, recipe).with_context(|| input.name.clone())?;
         }
         Ok(input)
     }
 
-    /// Rejects binary input, unless `--format lines` or `--format file` was given.
+    /// Rejects known binary formats, unless `--format lines` was given, and NUL bytes, unless `--encoding` was.
     fn check(&self, start: &[u8], recipe: &RecordMapping) -> Result<(), InvalidInput> {
-        match binary_formats::refusal(start, self.path.as_deref()) {
-            Some(reason) if !matches!(recipe.format, Some(Format::Lines | Format::File)) => {
-                Err(InvalidInput(reason))
+        match (binary_formats::refusal(start, self.path.as_deref()), recipe.format) {
+            (_, Some(Format::File)) | (Some(_), Some(Format::Lines)) => Ok(()),
+            (Some(reason), _) => Err(InvalidInput(reason)),
+            (None, _) if recipe.encoding.is_none() && UTF_8.decode(start).0.contains('\0') => {
+                Err(InvalidInput(format!("it {HAS_NUL}")))
             }
-            _ => Ok(()),
+            (None, _) => Ok(()),
         }
     }
 
@@ -143,30 +145,10 @@ impl Input {
         recipe: &RecordMapping,
     ) -> Result<(Box<dyn BufRead + 'a>, Option<&'static Encoding>)> {
         let mut bytes = BufReader::with_capacity(READ_BYTES, input);
-        let mut start = beginning(&mut bytes)?;
-        self.check(&start, recipe)?;
-        let found = detect(&start);
-        let (mark, encoding) = match found {
-            // UTF-16 without a byte-order mark is only a guess, so `--encoding` takes precedence.
-            Some((_, 0)) if recipe.encoding.is_some() => (0, recipe.encoding),
-            Some((encoding, mark)) => (mark, Some(encoding)),
-            None => (0, recipe.encoding),
-        };
-        start.drain(..mark.min(start.len()));
-        let bytes = io::Cursor::new(start).chain(bytes);
-        // UTF-8 is validated later, only where text is required: a raw line may contain any bytes.
-        let decoded = encoding.filter(|encoding| *encoding != UTF_8);
-        let text: Box<dyn BufRead> = match decoded {
-            None => Box::new(bytes),
-            Some(_) => {
-                let decoder = DecodeReaderBytesBuilder::new()
-                    .encoding(decoded)
-                    .bom_sniffing(false)
-                    .build_with_buffer(bytes, vec![0; READ_BYTES])?;
-                Box::new(BufReader::with_capacity(READ_BYTES, decoder))
-            }
-        };
-        Ok((text, decoded))
+        let start = beginning(&mut bytes)?;
+        let inspected: Vec<u8> = start.iter().chain(bytes.buffer()).take(INSPECTED_BYTES).copied().collect();
+        self.check(&inspected, recipe)?;
+        Ok(decoding::to_utf8(start, bytes, recipe.encoding)?)
     }
 }
 
@@ -194,9 +176,7 @@ fn parse(
 /// Reads enough bytes to identify the format, stopping early at the end of the first line or of the input.
 fn beginning(bytes: &mut impl BufRead) -> io::Result<Vec<u8>> {
     let mut start = Vec::new();
-    // In UTF-16 the end of a line takes two bytes.
-    let is_line = |start: &[u8]| start.ends_with(b"\n") && (start.len() >= DETECTABLE || !start.contains(&0));
-    while start.len() < binary_formats::SIGNATURE_BYTES && !is_line(&start) {
+    while start.len() < binary_formats::SIGNATURE_BYTES && !start.ends_with(b"\n") {
         let Some(next) = bytes.fill_buf()?.first().copied() else { break };
         bytes.consume(1);
         start.push(next);
@@ -270,8 +250,6 @@ mod tests {
     fn input_prefix_is_collected_from_single_byte_reads() {
         for (bytes, begins) in [
             (&b"\xff\xfea\0b\0"[..], &b"\xff\xfea\0b\0"[..]),
-            (b"a\0b\0\n\0", b"a\0b\0\n"),
-            (b"a\0\n\0b\0", b"a\0\n\0b\0"),
             (b"a\nbcd", b"a\n"),
             (b"a", b"a"),
             (b"PK\x03\x04 and what else is in such a file", b"PK\x03\x04 and what el"),

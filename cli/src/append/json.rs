@@ -3,7 +3,8 @@
 use super::format::Format;
 use super::object;
 use super::outbox::Outbox;
-use super::record_mapping::{Key, MAX_LINE_BYTES, RecordMapping, undecodable};
+use super::record_mapping::{Key, MAX_LINE_BYTES, RecordMapping};
+use crate::decoding::checked;
 use anyhow::{Result, bail};
 use encoding_rs::Encoding;
 use hstreamdb::Record;
@@ -114,11 +115,7 @@ impl RecordBuilder<'_> {
     }
 
     fn record(&self, line: u64, text: &[u8]) -> Result<Record, String> {
-        let text = std::str::from_utf8(text)
-            .map_err(|_| "is not UTF-8 text; --encoding names another encoding, such as windows-1252")?;
-        if let Some(reason) = undecodable(text, self.decoded) {
-            return Err(reason);
-        }
+        let text = checked(text, self.decoded)?;
         // Lines copied from an array keep their trailing commas.
         let text = text.trim_end().strip_suffix(',').unwrap_or(text);
         let invalid = |error: serde_json::Error| {

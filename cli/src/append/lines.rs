@@ -3,7 +3,8 @@
 use super::format::Format;
 use super::object;
 use super::outbox::Outbox;
-use super::record_mapping::{Key, MAX_LINE_BYTES, RecordMapping, undecodable};
+use super::record_mapping::{Key, MAX_LINE_BYTES, RecordMapping};
+use crate::decoding::{ADVICE, checked};
 use anyhow::Result;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -85,7 +86,7 @@ fn split<'a>(line: &'a [u8], key: &'a Key) -> Result<(&'a str, &'a [u8]), String
         return Ok(("", line));
     };
     let (key, rest) = line.split_at(at);
-    let key = std::str::from_utf8(key).map_err(|_| "has a key that is not UTF-8 text".to_owned())?;
+    let key = std::str::from_utf8(key).map_err(|_| format!("has a key that is not UTF-8 text; {ADVICE}"))?;
     Ok((key, rest.get(separator.len()..).unwrap_or_default()))
 }
 
@@ -96,9 +97,9 @@ fn record(
     decoded: Option<&'static Encoding>,
     recipe: &RecordMapping,
 ) -> Result<Record, String> {
-    let text = std::str::from_utf8(payload);
-    if let Some(reason) = text.ok().and_then(|text| undecodable(text, decoded)) {
-        return Err(reason);
+    let text = checked(payload, decoded);
+    if decoded.is_some() {
+        text.as_ref().map_err(String::clone)?;
     }
     if format == Format::Lines {
         let object = recipe.objects.then(|| serde_json::from_slice::<Value>(payload).ok()).flatten();
@@ -110,9 +111,7 @@ fn record(
             hrecord.map_or_else(|| Record::raw(payload.to_vec()), |hrecord| Record::hrecord(&hrecord));
         return Ok(record.with_key(key));
     }
-    let text = text.map_err(|_| {
-        "is not UTF-8 text; --encoding names another encoding, such as windows-1252".to_owned()
-    })?;
+    let text = text?;
     if format == Format::Records {
         return stored(text, recipe.keeps_due_times);
     }

@@ -23,6 +23,7 @@ mod tally;
 mod types;
 mod whole;
 
+use crate::decoding::InputEncoding;
 use crate::interrupt::{INTERRUPTED, Interrupt};
 use crate::progress::Progress;
 use crate::show::Show;
@@ -33,7 +34,6 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use date_format::DateFormat;
 use declared::Declared;
-use encoding_rs::Encoding;
 use format::Format;
 use hstreamdb::bindings::declared::OnMisfit;
 use hstreamdb::{AppendOutcome, Client, Error, ErrorKind, ManyReceipt, Producer};
@@ -80,8 +80,7 @@ pub(crate) struct Append {
     /// Convert the values to the declared columns of the stream or table; an empty CSV cell is null
     #[arg(long, conflicts_with = "raw")]
     convert: bool,
-    /// For a line that does not fit the declared columns: warn, refuse or ignore [default: warn, or refuse with
-    /// --convert or --edition]
+    /// For a line that does not fit the declared columns: warn, refuse or ignore [default: refuse]
     #[arg(long, value_name = "ACTION")]
     on_misfit: Option<OnMisfit>,
     /// CSV: infer one type per column (number, boolean or text), and store empty cells as null
@@ -108,9 +107,8 @@ pub(crate) struct Append {
     /// CSV: the table has no header; its columns are called column1, column2 and so on
     #[arg(long, conflicts_with_all = ["header", "columns"])]
     no_header: bool,
-    /// Encoding of the input, such as windows-1252 [default: UTF-8, or UTF-16 if detected]
-    #[arg(long, value_name = "NAME", value_parser = encoding)]
-    encoding: Option<&'static Encoding>,
+    #[command(flatten)]
+    encoding: InputEncoding,
     /// Append only these lines, as in 7,12-40,1000-; an incomplete run prints the value to use
     #[arg(long, value_name = "LINES")]
     lines: Option<LineNumbers>,
@@ -146,14 +144,15 @@ fn delimiter(text: &str) -> Result<u8, &'static str> {
     }
 }
 
-fn encoding(name: &str) -> Result<&'static Encoding, &'static str> {
-    Encoding::for_label(name.as_bytes())
-        .ok_or("unknown encoding; examples are utf-16le, windows-1252 and shift_jis")
-}
-
 impl Append {
     /// Appends like the upstream tools: a key may precede the separator, and JSON objects are detected.
-    pub(crate) fn of_lines(stream: &str, separator: &str, retry_seconds: u32, retry_limit: u32) -> Append {
+    pub(crate) fn of_lines(
+        stream: &str,
+        separator: &str,
+        encoding: InputEncoding,
+        retry_seconds: u32,
+        retry_limit: u32,
+    ) -> Append {
         Append {
             stream: stream.to_owned(),
             files: Vec::new(),
@@ -172,7 +171,7 @@ impl Append {
             header: None,
             columns: None,
             no_header: false,
-            encoding: None,
+            encoding,
             lines: None,
             annotations: Annotations::default(),
             compression: "none".to_owned(),
@@ -256,7 +255,7 @@ impl Append {
             (Some(Format::File), Key::Field(_) | Key::Before(_)) => {
                 bail!("--format file: the content is not read, so give the key with --key")
             }
-            (Some(Format::File), _) if self.lines.is_some() || self.encoding.is_some() => {
+            (Some(Format::File), _) if self.lines.is_some() || self.encoding.named.is_some() => {
                 bail!("--format file stores all bytes unchanged, so --lines and --encoding do not apply")
             }
             (Some(Format::Records), key) if *key != Key::Same(String::new()) => {
@@ -286,7 +285,7 @@ impl Append {
             delimiter: self.delimiter,
             header: self.header,
             names: self.columns.clone().or_else(|| self.no_header.then(Vec::new)),
-            encoding: self.encoding,
+            encoding: self.encoding.named,
             wanted: self.lines.clone(),
         })
     }

@@ -70,9 +70,3 @@ impl fmt::Display for InvalidInput {
 }
 
 impl std::error::Error for InvalidInput {}
-
-/// Returns an error message if the decoded text contains bytes that are invalid in its encoding.
-pub(super) fn undecodable(text: &str, decoded: Option<&'static Encoding>) -> Option<String> {
-    let encoding = decoded.filter(|_| text.contains(char::REPLACEMENT_CHARACTER))?;
-    Some(format!("is no {} text", encoding.name()))
-}

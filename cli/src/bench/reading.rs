@@ -6,7 +6,7 @@ use super::streams::{Streams, delete};
 use crate::show::Show;
 use anyhow::Result;
 use clap::Args;
-use hstreamdb::{Client, StartFrom, SubscriptionOptions};
+use hstreamdb::{Client, SubscriptionOptions};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -53,7 +53,7 @@ impl Reading {
     async fn measure(&self, client: &Client, stream: &str) -> Result<Measured> {
         let wanted = self.write(client, stream).await?;
         eprintln!("{wanted} records written");
-        let options = SubscriptionOptions::new().offset(StartFrom::Earliest);
+        let options = SubscriptionOptions::new();
         client.create_subscription(stream, stream, options).await?;
         let consumer = client.consumer(stream).start().await?;
         let meter = Arc::new(Meter::new()?);

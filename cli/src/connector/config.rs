@@ -1,8 +1,10 @@
 //! Builds a connector's configuration: the program's own configuration, wrapped in server settings.
 
+use crate::decoding::{ADVICE, InputEncoding};
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Args;
-use hstreamdb::ConnectorKind;
+use encoding_rs::UTF_8;
+use hstreamdb::admin::ConnectorKind;
 use hstreamdb_proto::parse::encoding;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
@@ -47,6 +49,8 @@ pub(crate) struct Configuration {
     /// File with that configuration; - is stdin
     #[arg(long, value_name = "FILE")]
     config_path: Option<PathBuf>,
+    #[command(flatten)]
+    encoding: InputEncoding,
 }
 
 impl Configuration {
@@ -57,7 +61,7 @@ impl Configuration {
     pub(crate) fn read(&self) -> Result<Option<String>> {
         let (text, origin) = match (&self.config, &self.config_path) {
             (Some(text), _) => (text.clone(), "--config".to_owned()),
-            (None, Some(path)) => (text_in(path)?, path.display().to_string()),
+            (None, Some(path)) => (text_in(path, self.encoding)?, path.display().to_string()),
             (None, None) => return Ok(None),
         };
         match serde_json::from_str(&text) {
@@ -68,8 +72,8 @@ impl Configuration {
     }
 }
 
-/// Reads a text file in UTF-8, or in the encoding of its byte-order mark.
-fn text_in(path: &Path) -> Result<String> {
+/// Reads a text file; `-` is stdin.
+fn text_in(path: &Path, input: InputEncoding) -> Result<String> {
     let mut bytes = Vec::new();
     let read = |from: &mut dyn std::io::Read, bytes: &mut Vec<u8>| {
         from.take(MAX_CONFIG_BYTES + 1).read_to_end(bytes)
@@ -86,7 +90,8 @@ fn text_in(path: &Path) -> Result<String> {
             MAX_CONFIG_BYTES >> 20
         );
     }
-    let text = encoding::decode(&bytes).map_err(|reason| anyhow!("{}: {reason}", path.display()))?;
+    let text = encoding::decode_as(&bytes, input.named.unwrap_or(UTF_8))
+        .map_err(|reason| anyhow!("{}: {reason}; {ADVICE}", path.display()))?;
     Ok(text.into_owned())
 }
 
@@ -310,8 +315,13 @@ mod tests {
         assert_eq!(misplaced(&none, &SOURCE, r#"{"config":{},"interval":"60s"}"#), []);
     }
 
+    fn from_file(path: &Path, named: Option<&'static encoding_rs::Encoding>) -> Result<Option<String>> {
+        Configuration { config: None, config_path: Some(path.to_owned()), encoding: InputEncoding { named } }
+            .read()
+    }
+
     #[test]
-    fn configuration_files_are_read_in_utf8_and_utf16() {
+    fn configuration_files_are_read_by_their_mark_or_the_named_encoding() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("config.json");
         let text = "{\"name\": \"Grün\"}\r\n";
@@ -323,9 +333,11 @@ mod tests {
             [vec![0xfe, 0xff], utf16(u16::to_be_bytes)].concat(),
         ] {
             std::fs::write(&path, bytes).unwrap();
-            let read = Configuration { config: None, config_path: Some(path.clone()) }.read();
+            let read = from_file(&path, None);
             assert_eq!(read.unwrap().as_deref(), Some(text));
         }
+        std::fs::write(&path, utf16(u16::to_le_bytes)).unwrap();
+        assert_eq!(from_file(&path, Some(encoding_rs::UTF_16LE)).unwrap().as_deref(), Some(text));
     }
 
     #[test]
@@ -335,10 +347,11 @@ mod tests {
         for (bytes, says) in [
             (&b"{\"a\": 1,\n \"b\" 2}"[..], "line 2 column 6"),
             (b"[1]", "must be a JSON object"),
-            (b"{\"a\": \"\xfc\"}", "save it as UTF-8"),
+            (b"{\"a\": \"\xfc\"}", "line 1 is not in UTF-8; --encoding"),
+            (b"{\0}\0", "without a byte-order mark; --encoding"),
         ] {
             std::fs::write(&path, bytes).unwrap();
-            let read = Configuration { config: None, config_path: Some(path.clone()) }.read();
+            let read = from_file(&path, None);
             let error = format!("{:#}", read.unwrap_err());
             assert!(error.contains(says) && error.contains("config.json"), "{error}");
         }

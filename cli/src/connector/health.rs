@@ -3,7 +3,8 @@
 use crate::table::table;
 use crate::text::plain;
 use anyhow::Result;
-use hstreamdb::{Client, ConnectorHealth, ConnectorInfo, ErrorKind, bindings::Value};
+use hstreamdb::admin::{ConnectorHealth, ConnectorInfo};
+use hstreamdb::{Client, ErrorKind, bindings::Value};
 use serde_json::Value as Json;
 
 /// Returns the health of a connector, unless the server lacks the call.

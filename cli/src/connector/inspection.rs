@@ -8,7 +8,8 @@ use crate::table::table;
 use crate::text::plain;
 use anyhow::{Result, bail};
 use clap::{ArgGroup, Args};
-use hstreamdb::{Client, ConnectorKind, SourceStream, bindings::Value};
+use hstreamdb::admin::{ConnectorKind, SourceStream};
+use hstreamdb::{Client, bindings::Value};
 use std::process::ExitCode;
 
 /// Column names that the table of streams shows for each stream.

@@ -4,7 +4,8 @@ use super::config::{self, Settings};
 use super::systems::is_included_source;
 use crate::text::plain;
 use anyhow::{Result, anyhow};
-use hstreamdb::{Client, ConnectorKind, Error};
+use hstreamdb::admin::ConnectorKind;
+use hstreamdb::{Client, Error};
 
 /// The server's error code when a program rejects its configuration.
 const CHECK_FAILED: i32 = 604;

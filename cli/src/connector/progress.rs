@@ -3,7 +3,8 @@
 use crate::show::Show;
 use crate::text::{self, plain};
 use anyhow::{Result, bail};
-use hstreamdb::{Client, ConnectorInfo, ConnectorState, bindings::Value};
+use hstreamdb::admin::{ConnectorInfo, ConnectorState};
+use hstreamdb::{Client, bindings::Value};
 use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;

@@ -4,7 +4,8 @@ use crate::show::Show;
 use crate::table::table;
 use crate::text::plain;
 use anyhow::{Context as _, Result, bail};
-use hstreamdb::{Client, ConnectorKind};
+use hstreamdb::Client;
+use hstreamdb::admin::ConnectorKind;
 use serde::Deserialize;
 use serde_json::json;
 use std::process::ExitCode;
@@ -22,7 +23,7 @@ struct Systems {
     included: Vec<String>,
 }
 
-/// Returns `None` if the server's release has no list.
+/// Returns `None` for upstream's server, which has no list.
 async fn fetch(client: &Client, kind: ConnectorKind) -> Result<Option<Systems>> {
     match client.connector_spec(kind, ALL).await {
         Ok(text) => serde_json::from_str(&text).context("the server's list of connectors cannot be read"),

@@ -4,7 +4,6 @@ mod checkpoint;
 mod parts;
 
 use crate::connection::Destination;
-use crate::defaults::Defaults;
 use crate::interrupt::{INTERRUPTED, Interrupt};
 use crate::progress::Progress;
 use crate::read;
@@ -52,20 +51,19 @@ pub(crate) struct Copy {
     /// Make the copies of scheduled records due immediately
     #[arg(long)]
     ignore_due_times: bool,
-    /// For a record that does not fit the destination's declared columns: warn, refuse or ignore [default: refuse with
-    /// --edition, otherwise warn]
+    /// For a record that does not fit the destination's declared columns: warn, refuse or ignore [default: refuse]
     #[arg(long, value_name = "ACTION")]
     on_misfit: Option<OnMisfit>,
 }
 
 impl Copy {
-    pub(crate) async fn run(&self, client: &Client, defaults: Defaults, show: Show) -> Result<ExitCode> {
+    pub(crate) async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
         if self.from_stream == self.to_stream && self.destination.is_same() {
             bail!(
                 "a stream cannot be copied into itself; name another one, or another cluster with --to-service-url"
             );
         }
-        let target = self.destination.open(client, defaults).await?;
+        let target = self.destination.open(client).await?;
         let mut checkpoint = Checkpoint::open(self.state.clone())?;
         if self.create {
             self.create(client, &target).await?;

@@ -1,42 +1,35 @@
 //! Adds the server's list of findings to the report.
 
-use super::older_server;
 use super::report::{Report, Severity, Step};
-use hstreamdb::{Client, ErrorKind, Finding, Node};
+use hstreamdb::admin::Finding;
+use hstreamdb::{Client, ErrorKind};
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// The server answers earlier, with a finding for each check that has timed out.
 const LIST_TIMEOUT: Duration = Duration::from_secs(15);
 
-pub(super) async fn check(client: &Client, nodes: &[Node], report: &mut Report) {
-    let failure = match timeout(LIST_TIMEOUT, client.list_findings()).await {
+pub(super) async fn check(client: &Client, report: &mut Report) {
+    let again = "try again when all nodes respond";
+    let (severity, saw, advice) = match timeout(LIST_TIMEOUT, client.list_findings()).await {
         Ok(Ok(found)) => return found.into_iter().for_each(|finding| add(finding, report)),
-        Ok(Err(error)) if error.kind() == ErrorKind::PermissionDenied => None,
         Ok(Err(error)) if error.kind() == ErrorKind::Unimplemented => {
-            let is_mixed =
-                nodes.iter().zip(nodes.iter().skip(1)).any(|(one, next)| one.version != next.version);
-            is_mixed.then(|| "a node before 0.9 has answered, so only some checks have run".to_owned())
+            return report.ok("findings", "this server has none, so only the connection was checked");
         }
-        Ok(Err(error)) => Some(error.to_string()),
-        Err(_) => Some("the check timed out".to_owned()),
+        Ok(Err(error)) if error.kind() == ErrorKind::PermissionDenied => {
+            (Severity::Warning, error.to_string(), "use a token with more rights, or --connection-only")
+        }
+        Ok(Err(error)) => (Severity::Error, error.to_string(), again),
+        Err(_) => (Severity::Error, "the check timed out".to_owned(), again),
     };
-    if let Some(saw) = failure {
-        report.add(Step::new(
-            "findings",
-            Some(Severity::Error),
-            saw,
-            "try again when all nodes respond and are upgraded",
-        ));
-    }
-    older_server::check(client, nodes, report).await;
+    report.add(Step::new("findings", Some(severity), saw, advice));
 }
 
 fn add(finding: Finding, report: &mut Report) {
     let name = match finding.code.as_str() {
         // The check of the connection has reported these.
         "node_down" | "node_not_serving" => return report.explain_node(finding),
-        // Scripts know these conditions by their steps.
+        // These name the affected resource, which says more than the kind of their subject.
         "store_full" | "store_almost_full" => "disk",
         "store_unwritable" => "store",
         "memory_short" => "memory",

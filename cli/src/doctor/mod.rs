@@ -1,9 +1,7 @@
 //! `hstream doctor`: checks each step of a connection separately, and then shows the server's findings.
 
 mod findings;
-mod older_server;
 mod report;
-mod stopped_work;
 
 pub(crate) use report::Severity;
 
@@ -42,9 +40,9 @@ pub(crate) async fn run(
         reached |= check_address(&address, &mut report).await;
     }
     if reached && let Some(client) = check_credentials(access, &mut report).await? {
-        let nodes = check_advertised_addresses(&client, &mut report).await;
+        check_advertised_addresses(&client, &mut report).await;
         if !is_connection_only {
-            findings::check(&client, &nodes, &mut report).await;
+            findings::check(&client, &mut report).await;
         }
         let _ = client.close(STEP_TIMEOUT).await;
     }
@@ -241,9 +239,8 @@ fn advice_for(node: &Node) -> String {
     }
 }
 
-/// Checks the advertised addresses, all of which the client must be able to reach. Returns the nodes to ask for
-/// their problems.
-async fn check_advertised_addresses(client: &Client, report: &mut Report) -> Vec<Node> {
+/// Checks the advertised addresses, all of which the client must be able to reach.
+async fn check_advertised_addresses(client: &Client, report: &mut Report) {
     let nodes = match client.describe_cluster().await {
         Ok(description) => description.nodes,
         Err(error) => {
@@ -252,16 +249,13 @@ async fn check_advertised_addresses(client: &Client, report: &mut Report) -> Vec
                 error.to_string(),
                 "the node answers, but does not know its cluster yet",
             );
-            return Vec::new();
+            return;
         }
     };
-    let mut to_ask = Vec::new();
     for node in nodes {
         let name = format!("node {} at {}", node.id, node.address);
         if node.state != NodeState::Running {
             report.node_problem(node.id, format!("{name} is {}", node.state.name()), advice_for(&node));
-            // A node whose store is full loses its lease, and can still report the cause.
-            to_ask.push(node);
             continue;
         }
         let found = timeout(STEP_TIMEOUT, lookup_host(node.address.to_string())).await;
@@ -271,10 +265,7 @@ async fn check_advertised_addresses(client: &Client, report: &mut Report) -> Vec
             Err(_) => Err("its name has no address".to_owned()),
         };
         match reached {
-            Ok(()) => {
-                report.ok("advertised address", name);
-                to_ask.push(node);
-            }
+            Ok(()) => report.ok("advertised address", name),
             Err(saw) => report.problem(
                 "advertised address",
                 format!("{name}: {saw}"),
@@ -282,7 +273,6 @@ async fn check_advertised_addresses(client: &Client, report: &mut Report) -> Vec
             ),
         }
     }
-    to_ask
 }
 
 #[cfg(test)]

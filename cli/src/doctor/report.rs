@@ -4,7 +4,8 @@ use crate::show::Show;
 use crate::table::table;
 use anyhow::Result;
 use clap::ValueEnum;
-use hstreamdb::{Finding, bindings::Value};
+use hstreamdb::admin::Finding;
+use hstreamdb::bindings::Value;
 use serde_json::{Value as Json, json};
 use std::process::ExitCode;
 
@@ -60,10 +61,6 @@ impl Report {
 
     pub fn ok(&mut self, step: &str, saw: impl Into<String>) {
         self.add(Step::new(step, None, saw, ""));
-    }
-
-    pub fn warning(&mut self, step: &str, saw: String, advice: &str) {
-        self.add(Step::new(step, Some(Severity::Warning), saw, advice));
     }
 
     pub fn problem(&mut self, step: &str, saw: impl Into<String>, advice: impl Into<String>) {

@@ -208,10 +208,10 @@ async fn resume(client: &Client, name: &str, window: Option<u32>, show: Show) ->
     if before > 0 {
         return show.either(result, || format!("{name} was not paused."));
     }
-    // A node before 1.0 ignores `resume`, and applies the default.
-    let change = AlterSubscriptionOptions::new()
-        .resume(window.is_none())
-        .max_unacked_records(window.unwrap_or(DEFAULT_WINDOW));
+    let change = match window {
+        Some(window) => AlterSubscriptionOptions::new().max_unacked_records(window),
+        None => AlterSubscriptionOptions::new().resume(true),
+    };
     let after = client.alter_subscription(name, change).await?.max_unacked_records;
     show.either(result, || format!("{name} delivers again, up to {after} jobs at a time."))
 }

@@ -1,9 +1,9 @@
 //! Reads statements from the command line, files and stdin on a dedicated thread.
 
 use super::statement::{Splitter, Statement};
+use crate::decoding::{self, HAS_NUL, InputEncoding};
 use anyhow::{Context as _, Result, anyhow, bail};
-use encoding_rs::UTF_8;
-use hstreamdb_proto::parse::encoding::{decode, detect};
+use encoding_rs::Encoding;
 use hstreamdb_proto::parse::lines::{self, LineEnd};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read as _};
@@ -12,6 +12,8 @@ use tokio::sync::mpsc;
 
 /// Maximum line length in bytes. The servers' limit is lower.
 const MAX_LINE_BYTES: u64 = 4 << 20;
+/// Length of the longest byte-order mark.
+const MAX_MARK_BYTES: u64 = 3;
 /// Maximum number of statements read ahead.
 const MAX_QUEUED_STATEMENTS: usize = 16;
 
@@ -21,7 +23,7 @@ pub(super) enum Input {
     /// Text from the command line.
     Given(String),
     /// A file; `-` is stdin.
-    File(PathBuf),
+    File(PathBuf, InputEncoding),
 }
 
 /// Reads the inputs in order on a new thread. The thread may outlive the command, because a read of stdin cannot be
@@ -45,48 +47,51 @@ impl Input {
     /// Passes each statement to `each` as soon as it is complete, until `each` returns `false`.
     fn read(self, each: impl Fn(Statement) -> bool) -> Result<()> {
         match self {
-            Input::Given(text) => split(text.as_bytes(), None, each),
-            Input::File(path) if path.as_os_str() == "-" => split(io::stdin().lock(), Some("stdin"), each),
-            Input::File(path) => {
+            Input::Given(text) => split(text.as_bytes(), None, None, each),
+            Input::File(path, encoding) if path.as_os_str() == "-" => {
+                split(io::stdin().lock(), Some("stdin"), encoding.named, each)
+            }
+            Input::File(path, encoding) => {
                 let name = path.display().to_string();
                 let file = File::open(path).with_context(|| format!("cannot read {name}"))?;
-                split(BufReader::new(file), Some(&name), each)
+                split(BufReader::new(file), Some(&name), encoding.named, each)
             }
         }
     }
 }
 
 /// Splits an input into statements. Only text from the command line has no `name`.
-fn split(mut input: impl BufRead, name: Option<&str>, each: impl Fn(Statement) -> bool) -> Result<()> {
+fn split(
+    mut input: impl BufRead,
+    name: Option<&str>,
+    encoding: Option<&'static Encoding>,
+    each: impl Fn(Statement) -> bool,
+) -> Result<()> {
     let error_message = |reason: &str| match name {
         Some(name) => anyhow!("{name}: {reason}"),
         None => anyhow!("{reason}"),
     };
+    let unreadable = || format!("cannot read {}", name.unwrap_or("the statements"));
+    let mut start = Vec::new();
+    input.by_ref().take(MAX_MARK_BYTES).read_to_end(&mut start).with_context(unreadable)?;
+    let (mut input, decoded) = decoding::to_utf8(start, input, encoding)?;
     let mut splitter = Splitter::new(name.map(Into::into));
     let mut number = 0;
     let mut bytes = Vec::new();
     loop {
         bytes.clear();
         let read = input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes);
-        if read.with_context(|| format!("cannot read {}", name.unwrap_or("the statements")))? == 0 {
+        if read.with_context(unreadable)? == 0 {
             break;
         }
         if bytes.len() as u64 == MAX_LINE_BYTES {
             bail!(error_message(&format!("line {} is longer than {} MiB", number + 1, MAX_LINE_BYTES >> 20)));
         }
-        // The first line determines the encoding. UTF-16 has two-byte line endings, so it is read as a whole.
-        let text = if number == 0 {
-            if detect(&bytes).is_some_and(|(encoding, _)| encoding != UTF_8) {
-                input.read_to_end(&mut bytes)?;
-            }
-            decode(&bytes).map_err(|reason| error_message(&reason))?
-        } else {
-            let text = std::str::from_utf8(&bytes);
-            text.map_err(|_| {
-                error_message(&format!("line {} is not in UTF-8: save it as UTF-8", number + 1))
-            })?
-            .into()
-        };
+        let invalid = |reason: &str| error_message(&format!("line {} {reason}", number + 1));
+        if encoding.is_none() && bytes.contains(&0) {
+            return Err(invalid(HAS_NUL));
+        }
+        let text = decoding::checked(&bytes, decoded).map_err(|reason| invalid(&reason))?;
         let lines = match name {
             // An argument keeps its carriage returns, as in the other APIs.
             None => text.split_terminator('\n').map(str::as_bytes).collect(),
@@ -117,9 +122,13 @@ mod tests {
     use std::cell::RefCell;
 
     fn statements(bytes: &[u8]) -> Result<Vec<(String, usize)>> {
+        statements_in(bytes, None)
+    }
+
+    fn statements_in(bytes: &[u8], encoding: Option<&'static Encoding>) -> Result<Vec<(String, usize)>> {
         let found = RefCell::new(Vec::new());
         // A pipe may deliver one byte at a time.
-        split(BufReader::with_capacity(1, bytes), Some("a.sql"), |statement| {
+        split(BufReader::with_capacity(1, bytes), Some("a.sql"), encoding, |statement| {
             found.borrow_mut().push((statement.text, statement.line));
             true
         })?;
@@ -135,9 +144,10 @@ mod tests {
             let marked = format!("\u{feff}{text}");
             let little: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
             let big: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
-            for bytes in [text.as_bytes(), marked.as_bytes(), &little, &big] {
+            for bytes in [text.as_bytes(), marked.as_bytes(), &little] {
                 assert_eq!(statements(bytes).unwrap(), expected, "{end:?} {bytes:?}");
             }
+            assert_eq!(statements_in(&big, Some(encoding_rs::UTF_16BE)).unwrap(), expected, "{end:?}");
         }
         assert_eq!(statements(b"").unwrap(), []);
     }
@@ -150,7 +160,7 @@ mod tests {
             (format!("{line}\n"), Some("a.sql")),
             (format!("-- first\n{line}"), Some("a.sql")),
         ] {
-            let error = split(text.as_bytes(), name, |statement| panic!("{statement:?}")).unwrap_err();
+            let error = split(text.as_bytes(), name, None, |statement| panic!("{statement:?}")).unwrap_err();
             assert!(error.to_string().contains("a carriage return ends the comment"), "{error}");
         }
         assert_eq!(statements(b"-- a\r -- b\r\r\nSHOW STREAMS").unwrap(), [("SHOW STREAMS".to_owned(), 2)]);
@@ -170,9 +180,10 @@ mod tests {
     #[test]
     fn non_text_input_is_refused_with_its_line() {
         for (bytes, says) in [
-            (&b"SHOW STREAMS;\nSELECT '\xfc';"[..], "a.sql: line 2 is not in UTF-8"),
-            (b"SELECT '\xfc';", "a.sql: line 1 is not in UTF-8"),
-            (b"\x1f\x8b\x08\0", "gzip"),
+            (&b"SHOW STREAMS;\nSELECT '\xfc';"[..], "a.sql: line 2 is not UTF-8 text; --encoding"),
+            (b"SELECT '\xfc';", "a.sql: line 1 is not UTF-8 text; --encoding"),
+            (b"S\0H\0O\0W\0", "a.sql: line 1 has NUL bytes; add --encoding utf-16le"),
+            (b"\xff\xfeS\0\0\xd8;\0", "a.sql: line 1 is not UTF-16LE text; --encoding"),
         ] {
             let error = statements(bytes).unwrap_err().to_string();
             assert!(error.contains(says), "{error}");

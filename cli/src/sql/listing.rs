@@ -214,7 +214,7 @@ fn cell(json: &Json, form: Form) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hstreamdb::StreamInfo;
+    use hstreamdb::admin::StreamInfo;
     use hstreamdb::bindings::{Shape, Value, call_table};
     use serde_json::json;
 

@@ -21,6 +21,7 @@ mod statement;
 mod warnings;
 mod words;
 
+use crate::decoding::InputEncoding;
 use crate::interrupt::{INTERRUPTED, Interrupt};
 use crate::show::Show;
 use crate::stdout::ReaderGone;
@@ -28,7 +29,6 @@ use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
 use csv_rows::CsvOptions;
 use hstreamdb::Client;
-use hstreamdb::bindings::StatementOptions;
 use hstreamdb_proto::parse::duration;
 use input::Input;
 use session::{Outcome, Session};
@@ -46,11 +46,13 @@ pub(crate) struct Sql {
     /// Run the statements in a file and exit; - is stdin
     #[arg(long, short, value_name = "FILE", conflicts_with = "execute")]
     file: Vec<PathBuf>,
+    #[command(flatten)]
+    encoding: InputEncoding,
     /// Continue after a failed statement; the exit code is still 1
     #[arg(long)]
     keep_going: bool,
     /// Stop SELECT … EMIT CHANGES after this many rows
-    #[arg(long, short = 'n', value_name = "NUMBER", alias = "limit")]
+    #[arg(long, short = 'n', value_name = "NUMBER")]
     count: Option<u64>,
     /// Format of the rows of a SELECT
     #[arg(long, short, value_enum, default_value = "text")]
@@ -58,11 +60,7 @@ pub(crate) struct Sql {
     /// CSV: write text unchanged; by default, text that a spreadsheet would run as a formula is prefixed with '
     #[arg(long)]
     raw: bool,
-    /// Wait until a table has applied each change, and print the row count or the error; the default in the interactive
-    /// shell
-    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    wait: Option<bool>,
-    /// Run every statement in strict mode: PostgreSQL's rules apply, and a failed expression is an error
+    /// Run statements over streams in strict mode too: PostgreSQL's rules apply, and a failed expression is an error
     #[arg(long)]
     strict: bool,
     /// Fail a statement that takes longer, such as 30s; it does not apply to SELECT … EMIT CHANGES
@@ -84,21 +82,16 @@ impl Sql {
             bail!("give either --json or --output csv");
         }
         let csv = (self.output == Format::Csv).then_some(CsvOptions { is_raw: self.raw });
-        let options =
-            StatementOptions { wait: self.wait == Some(true), strict: self.strict, timeout: self.timeout };
-        let knows_of_wait = self.wait.is_some().into();
-        let declines_wait =
-            self.wait == Some(false) && !self.strict && hstreamdb::bindings::waits_for_outcomes(client);
-        let mut session =
-            Session { client, show, count: self.count, csv, options, knows_of_wait, declines_wait };
+        let session =
+            Session { client, show, count: self.count, csv, strict: self.strict, timeout: self.timeout };
         let given = self.execute.iter().cloned().map(Input::Given);
-        let mut inputs: Vec<Input> = given.chain(self.file.iter().cloned().map(Input::File)).collect();
+        let files = self.file.iter().map(|path| Input::File(path.clone(), self.encoding));
+        let mut inputs: Vec<Input> = given.chain(files).collect();
         if inputs.is_empty() {
             if stdin().is_terminal() && stdout().is_terminal() {
-                session.options.wait = self.wait.unwrap_or(!show.json);
                 return shell::run(&session).await;
             }
-            inputs.push(Input::File("-".into()));
+            inputs.push(Input::File("-".into(), self.encoding));
         }
         self.run_all(&session, inputs).await
     }

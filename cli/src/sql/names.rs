@@ -1,5 +1,6 @@
 //! Fetches resource and function names from the server for completion.
 
+use super::session::listed;
 use hstreamdb::Client;
 use std::cell::{Cell, RefCell};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
@@ -71,13 +72,12 @@ impl Names {
 }
 
 async fn function_names(client: &Client) -> Vec<String> {
-    let answer = client.execute_query("SHOW FUNCTIONS;").await.unwrap_or_default();
-    let functions = answer.iter().filter_map(|row| row.get("functions")?.as_array()).flatten();
-    functions.filter_map(|function| Some(function.get("name")?.as_str()?.to_owned())).collect()
+    let functions = listed(client, "functions").await.unwrap_or_default();
+    functions.iter().filter_map(|function| Some(function.get("name")?.as_str()?.to_owned())).collect()
 }
 
 /// Extracts the names, omitting the temporary resources of push queries.
-fn names<T>(listed: hstreamdb::Result<Vec<T>>, name: impl Fn(T) -> String) -> Vec<String> {
-    let names = listed.unwrap_or_default().into_iter().map(name);
+fn names<T>(resources: hstreamdb::Result<Vec<T>>, name: impl Fn(T) -> String) -> Vec<String> {
+    let names = resources.unwrap_or_default().into_iter().map(name);
     names.filter(|name| !name.starts_with("cli_generated_")).collect()
 }

@@ -12,17 +12,12 @@ use hstreamdb::{ReceivedRecord, Row, Rows};
 use serde::Serializer as _;
 use std::io::{IsTerminal as _, Write as _, stdout};
 
-/// The field that `--json` prints around each row of a finite result, as in the server's response to `ExecuteQuery`.
-const VIEW_ROW: &str = "SELECTVIEW";
-
 /// Prints the rows of one SELECT as they arrive.
 pub(super) enum RowPrinter {
     /// One object per line, with its fields in column order.
     Lines(ColumnOrder),
     /// The output of `--json`.
-    Json {
-        is_wrapped: bool,
-    },
+    Json,
     Table(LiveTable),
     Csv(CsvRows),
 }
@@ -30,7 +25,7 @@ pub(super) enum RowPrinter {
 impl RowPrinter {
     pub fn new(rows: &Rows, statement: &Statement, show: Show, csv: Option<CsvOptions>) -> Self {
         if show.json {
-            return RowPrinter::Json { is_wrapped: statement.is_select() && !rows.is_push() };
+            return RowPrinter::Json;
         }
         let columns = rows.columns();
         let order = ColumnOrder::new(if columns.is_empty() { statement.selected() } else { columns.clone() });
@@ -50,17 +45,14 @@ impl RowPrinter {
     pub fn print(&mut self, records: &[ReceivedRecord], columns: &[String]) -> Result<()> {
         match self {
             RowPrinter::Lines(order) | RowPrinter::Table(LiveTable { order, .. }) => order.update(columns),
-            RowPrinter::Json { .. } | RowPrinter::Csv(_) => {}
+            RowPrinter::Json | RowPrinter::Csv(_) => {}
         }
         let lines = |line: &dyn Fn(Row) -> Result<String>| -> Result<String> {
             records.iter().map(|record| Ok(line(record.to_plain()?)? + "\n")).collect()
         };
         let text = match self {
             RowPrinter::Lines(order) => lines(&|row| ordered_line(&row, order))?,
-            RowPrinter::Json { is_wrapped: false } => lines(&|row| Ok(json_line(row)))?,
-            RowPrinter::Json { is_wrapped: true } => {
-                lines(&|row| Ok(json_line(Row::from_iter([(VIEW_ROW.to_owned(), row.into())]))))?
-            }
+            RowPrinter::Json => lines(&|row| Ok(json_line(row)))?,
             RowPrinter::Csv(table) => table.lines(records, columns)?,
             RowPrinter::Table(table) => {
                 let rows = records.iter().map(ReceivedRecord::to_typed).collect::<Result<Vec<_>, _>>()?;

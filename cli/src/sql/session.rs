@@ -11,13 +11,12 @@ use crate::show::Show;
 use crate::stdout::{ReaderGone, print_line, reader_gone};
 use crate::text::plain;
 use anyhow::{Context as _, Result};
-use hstreamdb::bindings::{Executed, StatementOptions};
-use hstreamdb::{Client, Parameters, Row, Rows, plain_row};
-use hstreamdb_proto::parse::sql::{RowChange, code, unknown_outcome_warning, with_option};
+use hstreamdb::bindings::{Executed, plain_row};
+use hstreamdb::{Client, Parameters, Row, Rows};
+use hstreamdb_proto::parse::sql::{RowChange, code, with_option};
 use serde_json::Value as Json;
-use std::io::{IsTerminal as _, stderr, stdout};
+use std::io::{IsTerminal as _, stdout};
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::time::{MissedTickBehavior, interval, timeout};
 
@@ -34,11 +33,10 @@ pub(super) struct Session<'a> {
     pub count: Option<u64>,
     /// Set if rows are printed as CSV.
     pub csv: Option<CsvOptions>,
-    pub options: StatementOptions,
-    /// Set once the user has chosen whether to wait for outcomes, or has been warned.
-    pub knows_of_wait: AtomicBool,
-    /// Whether `--wait=false` overrides the client's default. Only the text of a change can say so.
-    pub declines_wait: bool,
+    /// Whether statements over streams are strict too.
+    pub strict: bool,
+    /// The limit for each statement but a push query.
+    pub timeout: Option<Duration>,
 }
 
 /// The outcome of a statement that did not fail.
@@ -59,15 +57,15 @@ impl Session<'_> {
     pub async fn run(&self, statement: &Statement, stop: impl Future<Output = ()>) -> Result<Outcome> {
         if statement.is_select() {
             let select = self.select(statement, stop);
-            return match self.options.timeout.filter(|_| !statement.is_push_query()) {
-                Some(limit) => timeout(limit, select)
+            return match self.timeout {
+                Some(limit) if !statement.is_push_query() => timeout(limit, select)
                     .await
                     .ok()
                     .with_context(|| format!("the SELECT did not end within {limit:?}"))?,
-                None => select.await,
+                _ => select.await,
             };
         }
-        let sql = statement.sql();
+        let sql = self.text_of(statement);
         let mut stop = pin!(stop);
         let answer = tokio::select! {
             biased;
@@ -90,29 +88,22 @@ impl Session<'_> {
                 None => print_line(answer::text(&answer, statement))?,
             }
             answer::warnings(&answer).for_each(warn);
-            if answer.first().is_some_and(|row| row.contains_key("record_id")) {
-                self.warn_of_unknown_outcome(&sql);
-            }
         }
         Ok(Outcome::Done)
     }
 
-    /// Scripts rely on an empty stderr after a change by key. A condition beyond the key needs an `AND`.
-    fn warn_of_unknown_outcome(&self, sql: &str) {
-        if let Some(warning) = unknown_outcome_warning(sql)
-            && (stderr().is_terminal() || code(sql).any(|token| token.is("AND")))
-            && !self.knows_of_wait.swap(true, Ordering::Relaxed)
-        {
-            warn(warning);
+    /// Returns the text to send. Only queries and changes of rows take the option `STRICT`.
+    fn text_of(&self, statement: &Statement) -> String {
+        let sql = statement.sql();
+        if self.strict && (RowChange::of(&sql).is_some() || code(&sql).any(|token| token.is("SELECT"))) {
+            return with_option(&sql, "STRICT", "TRUE");
         }
+        sql
     }
 
     /// Runs a statement other than SELECT. For a table, listed views get the progress of their queries.
     async fn execute(&self, sql: &str) -> Result<Executed> {
-        let unawaited =
-            (self.declines_wait && RowChange::of(sql).is_some()).then(|| with_option(sql, "WAIT", "FALSE"));
-        let sql = unawaited.as_deref().unwrap_or(sql);
-        let mut answer: Vec<Row> = match self.client.execute_statement(sql, self.options).await? {
+        let mut answer: Vec<Row> = match self.client.execute_statement(sql, self.timeout).await? {
             Executed::Reply(answer) => answer.into_iter().map(plain_row).collect(),
             returned => return Ok(returned),
         };
@@ -120,8 +111,7 @@ impl Session<'_> {
             && !self.show.json
             && !views.is_empty()
             // Without the queries, the table only lacks the columns for progress.
-            && let Ok(mut queries) = self.client.execute_query("SHOW QUERIES;").await
-            && let Some(Json::Array(queries)) = queries.pop().and_then(|row| plain_row(row).remove("queries"))
+            && let Some(queries) = listed(self.client, "queries").await
         {
             listing::add_progress(views, &queries);
         }
@@ -132,9 +122,7 @@ impl Session<'_> {
     async fn select(&self, statement: &Statement, stop: impl Future<Output = ()>) -> Result<Outcome> {
         let mut stop = pin!(stop);
         let is_push = statement.is_push_query();
-        let sql = statement.sql();
-        // In the text, so that a server without the option refuses it.
-        let sql = if self.options.strict { with_option(&sql, "STRICT", "TRUE") } else { sql };
+        let sql = self.text_of(statement);
         let open = async {
             match is_push {
                 true => self.client.query(&sql).await,
@@ -216,6 +204,16 @@ impl Session<'_> {
             tokio::task::yield_now().await;
         }
         Ok(count)
+    }
+}
+
+/// Returns the entries of a `SHOW` statement for a kind such as `queries`, or `None` if the server does not list them.
+pub(super) async fn listed(client: &Client, kind: &str) -> Option<Vec<Json>> {
+    let sql = format!("SHOW {};", kind.to_uppercase());
+    let Executed::Reply(reply) = client.execute_statement(&sql, None).await.ok()? else { return None };
+    match plain_row(reply.into_iter().next()?).remove(kind)? {
+        Json::Array(entries) => Some(entries),
+        _ => None,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::show::Show;
 use crate::text::{plain, plain_json};
-use hstreamdb::QueryWarning;
+use hstreamdb::query::QueryWarning;
 use serde_json::json;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};

@@ -5,7 +5,7 @@ use hstreamdb_proto::{
         AppendRequest, AppendResponse, DescribeClusterResponse, ListShardsRequest, ListShardsResponse,
         LookupShardRequest, LookupShardResponse, RecordId, ServerNode, ServerNodeStatus, Shard,
     },
-    metadata::{CAPABILITIES, CAPABILITY_PRODUCER_SEQUENCE},
+    metadata::{CAPABILITIES, CAPABILITY_EDITION_2028},
     partition::even_range,
 };
 use std::{
@@ -165,9 +165,9 @@ impl State {
     }
 }
 
-/// Adds the capability for ordered batches to a response, so that producers keep several batches in flight.
+/// Announces our extensions in a response, so that producers keep several batches in flight.
 fn announced<T>(answer: T) -> Result<Response<T>, Status> {
     let mut response = Response::new(answer);
-    response.metadata_mut().insert(CAPABILITIES, MetadataValue::from_static(CAPABILITY_PRODUCER_SEQUENCE));
+    response.metadata_mut().insert(CAPABILITIES, MetadataValue::from_static(CAPABILITY_EDITION_2028));
     Ok(response)
 }

@@ -7,7 +7,7 @@ use std::str::FromStr;
 /// The response to [`admin_command`](crate::Client::admin_command). Parse it from the JSON text with [`str::parse`].
 ///
 /// ```
-/// use hstreamdb::AdminAnswer;
+/// use hstreamdb::admin::AdminAnswer;
 /// let answer: AdminAnswer = r#"{"type":"plain","content":"OK"}"#.parse()?;
 /// assert_eq!(answer, AdminAnswer::Plain("OK".into()));
 /// # Ok::<(), hstreamdb::Error>(())

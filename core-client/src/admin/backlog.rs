@@ -2,7 +2,7 @@
 
 use crate::{
     client::Client,
-    cluster::{Resource, Target},
+    cluster::Target,
     error::Result,
     record::{Offset, RecordId},
     retry::Operation,
@@ -64,8 +64,6 @@ impl Client {
     /// # Errors
     /// `NotFound`, `InvalidArgument` for a malformed id, `Unimplemented` on an upstream server.
     pub async fn subscription_lag(&self, id: &str) -> Result<SubscriptionLag> {
-        // Only the owner knows the records in flight. A former owner before 0.7 would respond with the stored position.
-        self.cluster.forget_owner(&Resource::Subscription(id.to_owned()));
         let operation = Operation::read("get subscription lag");
         let request = wire::GetSubscriptionLagRequest { subscription_id: id.to_owned() };
         let wire::SubscriptionLag { records, unacked_records, oldest_ms, is_estimate, shards } =

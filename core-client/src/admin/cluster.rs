@@ -58,7 +58,7 @@ impl Client {
 
     /// Runs an admin command, such as `server stats stream_counter appends`, on any node.
     ///
-    /// The response is JSON text that parses as an [`AdminAnswer`](crate::AdminAnswer). The client does not retry
+    /// The response is JSON text that parses as an [`AdminAnswer`](super::AdminAnswer). The client does not retry
     /// the command if the outcome is unknown.
     ///
     /// # Errors

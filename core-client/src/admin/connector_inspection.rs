@@ -148,6 +148,6 @@ impl Client {
             "" => (request.target.as_str(), Target::Any),
             name => (name, owner(name)),
         };
-        self.cluster.call_extension(operation, resource, target, path, request.clone()).await
+        self.cluster.call_extension(operation, Some(resource), target, path, request.clone()).await
     }
 }

@@ -1,6 +1,6 @@
 //! Management of connectors, the programs that the cluster runs to import and export records.
 
-use super::{edition::Subject, names, timestamp_ms};
+use super::{names, timestamp_ms};
 use crate::{
     client::Client,
     cluster::{Resource, Target, unary},
@@ -228,12 +228,8 @@ impl Client {
             config: config.to_owned(),
         };
         let operation = Operation::once("create connector").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
-        let create = |operation| {
-            unary!(self.cluster, create_connector(request.clone()), operation, Some(name), owner(name))
-        };
-        let subject =
-            if kind == ConnectorKind::Sink { Subject::Sink { target, config } } else { Subject::Source };
-        let connector = self.in_edition(operation, subject, create).await?;
+        let connector =
+            unary!(self.cluster, create_connector(request), operation, Some(name), owner(name)).await?;
         Ok(connector.into())
     }
 
@@ -347,7 +343,7 @@ impl Client {
         let request = RunConnectorRequest { name: name.to_owned() };
         let operation = Operation::once("run connector").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
         let RunConnectorResponse { started } =
-            self.cluster.call_extension(operation, name, owner(name), RUN_CONNECTOR, request).await?;
+            self.cluster.call_extension(operation, Some(name), owner(name), RUN_CONNECTOR, request).await?;
         Ok(started)
     }
 
@@ -364,7 +360,7 @@ impl Client {
         check("reset connector stream", name)?;
         let request = ResetConnectorStreamRequest { name: name.to_owned(), stream: stream.to_owned() };
         let operation = Operation::once("reset connector stream").with_min_timeout(CONNECTOR_CALL_TIMEOUT);
-        self.cluster.call_extension(operation, name, owner(name), RESET_CONNECTOR_STREAM, request).await
+        self.cluster.call_extension(operation, Some(name), owner(name), RESET_CONNECTOR_STREAM, request).await
     }
 
     /// Stops and deletes a connector. The data that it has written is kept.

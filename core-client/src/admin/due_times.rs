@@ -67,30 +67,30 @@ impl DueTimes {
         };
         while self.is_supported != Some(false) {
             match self.request(id).await {
-                Err(error) if error.kind() == ErrorKind::Unimplemented && self.is_supported.is_none() => {
-                    self.is_supported = Some(false);
-                }
+                Ok(Some(range)) => return Ok(range),
+                Ok(None) => {}
                 Err(error) if matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::NotFound) => {
                     self.warn_unknown(&error.to_string());
                     break;
                 }
                 Err(error) if should_retry(&error) => sleep(RETRY_DELAY).await,
-                outcome => return outcome,
+                Err(error) => return Err(error),
             }
         }
         Ok(GetDueTimesResponse { next_batch_id: u64::MAX, ..Default::default() })
     }
 
-    async fn request(&mut self, id: RecordId) -> Result<GetDueTimesResponse> {
+    /// Returns `None` on an upstream server, which has no scheduled delivery.
+    async fn request(&mut self, id: RecordId) -> Result<Option<GetDueTimesResponse>> {
         if self.is_supported.is_none() {
-            let refusal = "the server has no scheduled delivery";
-            self.client
-                .supporting_node(OPERATION, &self.stream, |node| (!node.annotated_appends).then_some(refusal))
-                .await?;
-            self.is_supported = Some(true);
+            let cluster = &self.client.cluster;
+            self.is_supported = Some(cluster.on_client_runtime(cluster.has_extensions()).await?);
+        }
+        if self.is_supported == Some(false) {
+            return Ok(None);
         }
         let request = GetDueTimesRequest { shard_id: id.shard_id, batch_id: id.batch_id };
-        self.client.manage(Operation::read(OPERATION), None, Target::Any, request).await
+        self.client.manage(Operation::read(OPERATION), None, Target::Any, request).await.map(Some)
     }
 
     fn warn_unknown(&mut self, reason: &str) {

@@ -3,7 +3,7 @@
 use crate::{
     client::Client,
     cluster::Target,
-    error::{Error, ErrorKind, Result},
+    error::Result,
     named_enum::named_enum,
     record::RecordId,
     retry::Operation,
@@ -259,16 +259,15 @@ impl Client {
     /// Returns a page of the jobs of a queue or another subscription. It uses none of their attempts.
     ///
     /// # Errors
-    /// `NotFound`, `InvalidArgument` for a malformed name or option, `Unimplemented` on a server before 0.9.
+    /// `NotFound`, `InvalidArgument` for a malformed name or option, `Unimplemented` on an upstream server.
     pub async fn list_jobs(&self, queue: &str, options: ListJobsOptions) -> Result<JobPage> {
         let ListJobsOptions { state, cursor, limit, reason, stage } = options;
         let subscription_id = queue.to_owned();
         let state = state.to_wire().into();
         let request = wire::ListJobsRequest { subscription_id, state, cursor, limit, reason, stage };
         let operation = Operation::read("list jobs");
-        let page = self.manage(operation, Some(queue), Target::Subscription(queue), request.clone()).await?;
-        let jobs = page.jobs.into_iter().filter(|job| request.has_stage_of(job));
-        Ok(JobPage { jobs: jobs.map(job_info).collect(), next_cursor: page.next_cursor })
+        let page = self.manage(operation, Some(queue), Target::Subscription(queue), request).await?;
+        Ok(JobPage { jobs: page.jobs.into_iter().map(job_info).collect(), next_cursor: page.next_cursor })
     }
 
     /// Finds a job by the id that its append returned, also if it is dead or was retried.
@@ -276,7 +275,7 @@ impl Client {
     /// # Errors
     /// - `NotFound` if the queue or the job does not exist, or for the id of a duplicate.
     /// - `FailedPrecondition` if the queue has too many redriven jobs or dead letters to search.
-    /// - `Unimplemented` on a server before 1.0.
+    /// - `Unimplemented` on an upstream server.
     pub async fn get_job(&self, queue: &str, id: RecordId) -> Result<JobDetails> {
         let request = wire::GetJobRequest { subscription_id: queue.to_owned(), id: Some(id.to_wire()) };
         let found = self
@@ -291,9 +290,8 @@ impl Client {
     ///
     /// # Errors
     /// - `NotFound` if the queue or the job does not exist, or for the id of a duplicate.
-    /// - `FailedPrecondition` if a node runs a release before 0.9, or the queue has too many cancellations, or too many
-    ///   redriven jobs to search.
-    /// - `Unimplemented` on a server before 0.9.
+    /// - `FailedPrecondition` if the queue has too many cancellations, or too many redriven jobs to search.
+    /// - `Unimplemented` on an upstream server.
     /// - `OutcomeUnknown` if the job may have been cancelled. The call can be repeated.
     pub async fn cancel_job(&self, queue: &str, id: RecordId) -> Result<CancelOutcome> {
         self.cancel_job_with(queue, id, CancelJobOptions::new()).await
@@ -303,7 +301,7 @@ impl Client {
     ///
     /// # Errors
     /// Those of [`cancel_job`](Client::cancel_job). To include dead jobs, the token must be allowed to read the
-    /// dead-letter stream, and the queue's node must run 1.0 or later.
+    /// dead-letter stream.
     pub async fn cancel_job_with(
         &self,
         queue: &str,
@@ -318,10 +316,6 @@ impl Client {
         };
         let operation = Operation::once("cancel job");
         let response = self.manage(operation, Some(queue), Target::Subscription(queue), request).await?;
-        if include_dead && response.may_have_missed_dead_job() {
-            let error = Error::new(ErrorKind::Unimplemented, operation.name).with_resource(queue);
-            return Err(error.with_message(jobs::OWNER_IGNORES_DEAD_JOBS));
-        }
         if response.is_dead() {
             let text = format!("cancel job {id} of {queue:?}: {}", jobs::DEAD_JOB_STAYS);
             self.cluster.warn_once("include_dead", &text);
@@ -337,8 +331,7 @@ impl Client {
     ///
     /// # Errors
     /// - `NotFound` if the queue does not exist, or the job is neither in a back-off nor dead.
-    /// - `FailedPrecondition` for the id of a dead letter that has been retried or redriven before, or if a node runs a
-    ///   release before 0.9.
+    /// - `FailedPrecondition` for the id of a dead letter that has been retried or redriven before.
     /// - The other errors of [`get_job`](Client::get_job) and [`redrive_subscription`](Client::redrive_subscription).
     pub async fn retry_job(&self, queue: &str, id: RecordId) -> Result<RecordId> {
         let request = wire::RetryJobRequest { subscription_id: queue.to_owned(), id: Some(id.to_wire()) };

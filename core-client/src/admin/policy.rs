@@ -2,7 +2,7 @@
 
 use crate::{
     client::Client,
-    cluster::{Capabilities, Target},
+    cluster::Target,
     error::{Error, ErrorKind, Result},
     retry::Operation,
     value::described,
@@ -66,25 +66,19 @@ impl SubscriptionPolicy {
         keys
     }
 
-    /// Explains why a node cannot apply a policy that is not the default. It would silently ignore the settings.
-    pub(super) fn unsupported_by(&self, node: Capabilities) -> Option<&'static str> {
-        if self.hold_records && !node.holds {
-            return Some("the server cannot hold records; upgrade it to 0.8, or leave out hold_records");
-        }
-        if self.shared && !node.session_leases {
-            return Some("the server has no shared subscriptions; upgrade it to 0.7, or leave out shared");
-        }
-        let needs_work_queues = self.backoff_base_ms > 0 || self.backoff_max_ms > 0 || self.strict_order;
-        if needs_work_queues && !node.work_queues {
-            return Some(
-                "the server has no back-off and no strict order; leave out backoff_base_ms, \
-                 backoff_max_ms and strict_order",
-            );
-        }
-        (!node.subscription_policy).then_some(
-            "the server has no redelivery policies; leave out redeliver_on_disconnect, max_deliveries and \
-             dead_letter_stream",
-        )
+    /// Returns the names of the options that differ from the default.
+    pub(super) fn chosen_options(&self) -> Vec<&'static str> {
+        let options = [
+            ("redeliver_on_disconnect", self.redeliver_on_disconnect),
+            ("max_deliveries", self.max_deliveries > 0),
+            ("dead_letter_stream", self.dead_letter_stream.is_some()),
+            ("backoff_base_ms", self.backoff_base_ms > 0),
+            ("backoff_max_ms", self.backoff_max_ms > 0),
+            ("strict_order", self.strict_order),
+            ("shared", self.shared),
+            ("hold_records", self.hold_records),
+        ];
+        options.into_iter().filter(|(_, is_chosen)| *is_chosen).map(|(name, _)| name).collect()
     }
 
     /// Returns the id of the subscription, and its policy.
@@ -130,18 +124,18 @@ impl Client {
         })
     }
 
-    /// Returns policies by subscription id. The result is empty if the server does not report policies.
+    /// Returns policies by subscription id. The result is empty on an upstream server.
     pub(super) async fn policies(&self, of: Selection<'_>) -> Result<HashMap<String, SubscriptionPolicy>> {
         Ok(self.reported_policies(of).await?.into_iter().map(SubscriptionPolicy::from_wire).collect())
     }
 
     /// Like [`policies`](Self::policies), as the server sends them.
     pub(super) async fn reported_policies(&self, of: Selection<'_>) -> Result<Vec<wire::SubscriptionPolicy>> {
-        if !self.cluster.any_node_has(|node| node.work_queues).await? {
+        if !self.cluster.has_extensions().await? {
             return Ok(Vec::new());
         }
         let operation = Operation::read("get subscription policy");
-        let policies = match of {
+        match of {
             Selection::One(id) => {
                 let request = wire::GetSubscriptionPolicyRequest { subscription_id: id.to_owned() };
                 self.manage(operation, Some(id), Target::Any, request).await.map(|policy| vec![policy])
@@ -151,11 +145,6 @@ impl Client {
                     wire::ListSubscriptionPoliciesRequest { prefix: prefix.unwrap_or_default().to_owned() };
                 self.manage(operation, prefix, Target::Any, request).await.map(|listed| listed.policies)
             }
-        };
-        match policies {
-            // The node has not been upgraded yet.
-            Err(error) if error.kind() == ErrorKind::Unimplemented => Ok(Vec::new()),
-            policies => policies,
         }
     }
 }

@@ -1,13 +1,11 @@
-//! Management of continuous queries, and one-off SQL statements.
+//! Management of continuous queries.
 
-use super::{edition::Subject, names, positive_secs_as_ms};
+use super::{names, positive_secs_as_ms};
 use crate::{
     client::Client,
     cluster::{Target, unary},
     error::Result,
-    parameters::Parameters,
     retry::Operation,
-    row::Row,
     value::{described, words},
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
@@ -140,7 +138,7 @@ impl From<api::Query> for QueryInfo {
 #[non_exhaustive]
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ParsedSql {
-    /// A `SELECT` from a view. Run it with [`Client::execute_view_query`].
+    /// A `SELECT` from a view. Run it with [`Client::execute`].
     ViewSelect {
         /// The view's name.
         view: String,
@@ -158,8 +156,8 @@ fn owner(id: &str) -> Target<'_> {
 }
 
 impl Client {
-    /// Starts a continuous query, which runs until it is terminated. It processes new records, or all records
-    /// with an edition or `WITH (START = EARLIEST)`.
+    /// Starts a continuous query, which runs until it is terminated. It includes the stored records, unless it has
+    /// `WITH (START = LATEST)` or runs on an upstream server.
     ///
     /// Prefer [`execute`](Self::execute), unless you need to choose the query's name.
     ///
@@ -176,10 +174,8 @@ impl Client {
     pub async fn create_query(&self, name: &str, sql: &str) -> Result<QueryInfo> {
         check("create query", name)?;
         let request = api::CreateQueryRequest { sql: sql.to_owned(), query_name: name.to_owned() };
-        let create = |operation| {
-            unary!(self.cluster, create_query(request.clone()), operation, Some(name), owner(name))
-        };
-        let query = self.in_edition(CREATE_QUERY, Subject::NamedQuery { sql, namespace: "" }, create).await?;
+        let query =
+            unary!(self.cluster, create_query(request), CREATE_QUERY, Some(name), owner(name)).await?;
         Ok(query.into())
     }
 
@@ -200,16 +196,9 @@ impl Client {
             query_name: name.to_owned(),
             namespace: namespace.to_owned(),
         };
-        let create = |operation| {
-            unary!(
-                self.cluster,
-                create_query_with_namespace(request.clone()),
-                operation,
-                Some(name),
-                owner(name)
-            )
-        };
-        let query = self.in_edition(CREATE_QUERY, Subject::NamedQuery { sql, namespace }, create).await?;
+        let query =
+            unary!(self.cluster, create_query_with_namespace(request), CREATE_QUERY, Some(name), owner(name))
+                .await?;
         Ok(query.into())
     }
 
@@ -283,25 +272,6 @@ impl Client {
         let request = api::DeleteQueryRequest { id: id.to_owned() };
         let operation = Operation::once("delete query");
         unary!(self.cluster, delete_query(request), operation, Some(id), owner(id)).await
-    }
-
-    /// Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, with type labels.
-    ///
-    /// Prefer [`execute`](Self::execute), which returns plain values and the outcome of a change.
-    ///
-    /// A change of a table that ends with `WITH (WAIT = TRUE)` returns one row with its `row_count`. With `RETURNING`,
-    /// it returns the changed rows.
-    ///
-    /// Upstream servers accept only `EXPLAIN` and statements that pause or resume connectors. For other statements,
-    /// their error names the call to use.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if the text is not valid SQL (402) or is an unbounded `SELECT`. `NotFound` or
-    /// `AlreadyExists` for a name in the statement. `Internal` with the call to use instead, `Unimplemented`,
-    /// `OutcomeUnknown` as for [`create_query`](Self::create_query). A `SELECT`, `SHOW`, `DESCRIBE` or
-    /// `EXPLAIN` has no side effects, so the client retries it instead.
-    pub async fn execute_query(&self, sql: &str) -> Result<Vec<Row>> {
-        self.execute_query_with(sql, &Parameters::default()).await
     }
 
     /// Asks the server to parse and classify a statement.

@@ -2,15 +2,8 @@
 
 use super::subscriptions::StartFrom;
 use crate::{
-    client::Client,
-    cluster::Target,
-    error::{Error, ErrorKind, Result},
-    retry::Operation,
-    spelling::advice,
-    value::described,
-    warning::warn,
+    client::Client, cluster::Target, error::Result, retry::Operation, value::described, warning::warn,
 };
-use hstreamdb_proto::edition::Scope;
 use hstreamdb_proto::management::{CreateQueueRequest, DeleteQueueRequest};
 
 /// Options for [`Client::create_queue`]. By default, jobs run in no order, and are retried for more than an hour.
@@ -57,7 +50,7 @@ impl QueueOptions {
         QueueOptions { backoff_max_ms: Some(ms), ..self }
     }
 
-    /// Sets whether a job that was running at two lost workers waits for the back-off. Default: only with an edition.
+    /// Sets whether a job that was running at two lost workers waits for the back-off. Default: true.
     pub fn backoff_on_lost_worker(self, backs_off: bool) -> Self {
         QueueOptions { backoff_on_lost_worker: Some(backs_off), ..self }
     }
@@ -144,18 +137,9 @@ impl Client {
     /// - `FailedPrecondition` if a subscription of this name is not a queue, if the given order or number of shards
     ///   differs, or if the stream already has records and no [`offset`](QueueOptions::offset) is given.
     /// - `InvalidArgument`.
-    /// - `Unimplemented` unless all nodes support queues and the given options.
+    /// - `Unimplemented` on an upstream server.
     pub async fn create_queue(&self, name: &str, options: QueueOptions) -> Result<QueueInfo> {
         let operation = Operation::repeatable("create queue");
-        let by_default = self
-            .cluster
-            .settings()
-            .defaults(Scope::Queue)
-            .any(|entry| entry == ("backoff_on_lost_worker", "true"));
-        let is_required = options.backoff_on_lost_worker == Some(true);
-        if is_required {
-            self.node_with_worker_settings(operation.name, name).await?;
-        }
         let request = CreateQueueRequest {
             name: name.to_owned(),
             order_by_key: options.order_by_key,
@@ -169,21 +153,9 @@ impl Client {
             offset: options.offset.map(|offset| offset.to_wire() as i32),
             idempotency_window_secs: options.idempotency_window_secs,
             backoff_on_lost_worker: options.backoff_on_lost_worker,
-            default_backoff_on_lost_worker: by_default,
+            default_backoff_on_lost_worker: true,
         };
         let queue = self.manage(operation, Some(name), Target::Any, request).await?;
-        if queue.backoff_on_lost_worker.is_none() && options.backoff_on_lost_worker.unwrap_or(by_default) {
-            let text = advice(
-                "a node before 0.9 has ignored {backoff_on_lost_worker}; upgrade it, and alter the queue's subscription",
-            );
-            if is_required {
-                let error = Error::new(ErrorKind::Unimplemented, operation.name).with_resource(name);
-                return Err(error
-                    .with_message(format!("the queue exists, but {text}"))
-                    .with_may_have_been_applied(true));
-            }
-            self.cluster.warn_once("backoff_on_lost_worker", &format!("queue {name:?}: {text}"));
-        }
         queue.warnings.iter().for_each(|text| warn(text));
         Ok(QueueInfo {
             name: name.to_owned(),

@@ -2,20 +2,14 @@
 
 use crate::{
     client::Client,
-    cluster::{NodeAddress, Target},
+    cluster::Target,
     error::Result,
     record::RecordId,
     retry::Operation,
-    spelling::advice,
     value::{Count, described},
     warning::warn,
 };
 use hstreamdb_proto::management as wire;
-use std::time::Duration;
-use tokio::time::Instant;
-
-/// The longest that a lookup for a warning delays a call that has succeeded.
-const ADVICE_TIMEOUT: Duration = Duration::from_secs(1);
 
 described! {
     /// The size of a stream, and the readers that hold its records.
@@ -41,7 +35,7 @@ described! {
         pub earlier_records_expire_ms: Option<i64>,
         /// An explanation for the user, if the holds do not protect all records yet.
         pub notice: Option<String>,
-        /// Time for which the stream remembers an idempotency key, in seconds, if the server supports such keys.
+        /// Time for which the stream remembers an idempotency key, in seconds.
         pub idempotency_window_secs: Option<u32>,
     }
 }
@@ -133,15 +127,8 @@ impl Client {
     /// `NotFound`, `InvalidArgument` for a malformed name, `Unimplemented` if the server lacks the call.
     pub async fn stream_storage(&self, name: &str) -> Result<StreamStorage> {
         let request = wire::GetStreamStorageRequest { stream_name: name.to_owned() };
-        let (node, mut storage) = self
-            .manage_with_node(Operation::read("get stream storage"), Some(name), Target::Any, request)
-            .await?;
-        // In a cluster of mixed releases, the stream can have holders that this node knows nothing about.
-        if storage.holders.is_empty() && self.cluster.nodes().len() > 1 && self.ignores_holds(&node).await {
-            storage.notice = Some(format!(
-                "Holds are neither listed nor in force, because the node at {node} runs a release before 0.8."
-            ));
-        }
+        let storage =
+            self.manage(Operation::read("get stream storage"), Some(name), Target::Any, request).await?;
         Ok(StreamStorage {
             bytes: storage.bytes,
             records: storage.records,
@@ -179,32 +166,6 @@ impl Client {
             losses: report.losses.into_iter().map(loss).collect(),
             holds: report.holds.into_iter().map(notice).collect(),
         })
-    }
-
-    /// Returns whether a node runs a release without holds. It asks such a node again, in case it was upgraded.
-    async fn ignores_holds(&self, node: &NodeAddress) -> bool {
-        let lacks_holds = || async { self.cluster.capabilities(node).await.is_ok_and(|known| !known.holds) };
-        lacks_holds().await
-            && self.cluster.describe(Target::Node(node.clone())).await.is_ok()
-            && lacks_holds().await
-    }
-
-    /// Warns if a new subscription starts after stored records by default. It exists already, so nothing fails.
-    pub(super) async fn warn_of_skipped_records(&self, subscription: &str, stream: &str) {
-        let cure =
-            advice("[; seek it to earliest to receive them, or create it with an {edition} or an {offset}]");
-        // Scripts rely on the command line's empty stderr. A node before 0.8 may lack the call.
-        if cure.is_empty() || !self.cluster.has_seen(|node| node.holds) {
-            return;
-        }
-        let left =
-            self.cluster.end().map_or(Duration::MAX, |end| end.saturating_duration_since(Instant::now()));
-        let client = self.clone().within(Some(left.min(ADVICE_TIMEOUT)));
-        if client.stream_storage(stream).await.is_ok_and(|storage| storage.records > 0) {
-            warn(&format!(
-                "subscription {subscription:?} skips the records that stream {stream:?} already has{cure}"
-            ));
-        }
     }
 
     /// Warns if the new hold of a subscription does not protect all records yet. The hold is stored, so nothing fails.

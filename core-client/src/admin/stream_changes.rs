@@ -24,7 +24,7 @@ const REPLICAS_TIMEOUT: Duration = Duration::from_secs(30);
 /// # let node = Node::start(config).await.unwrap();
 /// # let client = hstreamdb::Client::connect(&node.url()).await?;
 /// # client.create_stream("orders", Default::default()).await?;
-/// use hstreamdb::AlterStreamOptions;
+/// use hstreamdb::admin::AlterStreamOptions;
 ///
 /// let options = AlterStreamOptions::new().backlog_duration_secs(3600).retention_bytes(10 << 30);
 /// let retention = client.alter_stream("orders", options).await?;
@@ -110,15 +110,11 @@ impl Client {
     /// # Errors
     /// - `NotFound` if the stream does not exist.
     /// - `InvalidArgument` for a malformed name, or if no limit is set or one is too large.
-    /// - `Unimplemented` if the server lacks the call or one of the settings.
+    /// - `Unimplemented` on an upstream server.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. The call can be repeated.
     pub async fn alter_stream(&self, name: &str, options: AlterStreamOptions) -> Result<StreamRetention> {
         let AlterStreamOptions { backlog_duration_secs, retention_bytes, idempotency_window_secs } = options;
         let operation = Operation::once("alter stream");
-        let target = match idempotency_window_secs {
-            Some(_) => self.node_for_window(operation, name).await?,
-            None => Target::Any,
-        };
         let request = wire::AlterStreamRequest {
             stream_name: name.to_owned(),
             backlog_duration_secs,
@@ -131,7 +127,7 @@ impl Client {
             new_records_only,
             notice,
             idempotency_window_secs,
-        } = self.manage(operation, Some(name), target, request).await?;
+        } = self.manage(operation, Some(name), Target::Any, request).await?;
         Ok(StreamRetention {
             backlog_duration_secs,
             retention_bytes,
@@ -139,13 +135,6 @@ impl Client {
             notice,
             idempotency_window_secs,
         })
-    }
-
-    /// Finds a node that accepts an idempotency window.
-    pub(super) async fn node_for_window(&self, operation: Operation, name: &str) -> Result<Target<'static>> {
-        let refusal =
-            "the server has no idempotency keys; upgrade it to 0.8, or leave out the idempotency window";
-        self.supporting_node(operation.name, name, |node| (!node.annotated_appends).then_some(refusal)).await
     }
 
     /// Adds replicas to one stream or to all, up to `replication_factor` or the server's default for new streams.

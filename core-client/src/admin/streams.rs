@@ -13,8 +13,8 @@ use crate::{
 };
 use hstreamdb_proto::{api, management::ChosenStreamSettings, partition::key_hash};
 
-/// Options for [`Client::create_stream`]. The defaults are the server's replication factor and one shard. With an
-/// [edition](crate::ClientBuilder::edition) the stream keeps its records, and otherwise they expire after a day.
+/// Options for [`Client::create_stream`]. By default, a stream has one shard and the server's replication factor, keeps
+/// its records, and may already exist.
 ///
 /// ```
 /// # #[tokio::main]
@@ -54,8 +54,7 @@ impl StreamOptions {
         self
     }
 
-    /// Sets the retention time in seconds. 0 keeps records indefinitely. Default: 0 with an edition, otherwise 86,400;
-    /// maximum: 2^31 - 1.
+    /// Sets the retention time in seconds. Default: 0, which keeps records indefinitely; maximum: 2^31 - 1.
     pub fn backlog_duration_secs(mut self, seconds: u32) -> Self {
         self.chosen.backlog_duration_secs = Some(seconds);
         self
@@ -81,7 +80,7 @@ impl StreamOptions {
         self
     }
 
-    /// Sets whether the call succeeds if the stream exists, and leaves it unchanged. Default: only with an edition.
+    /// Sets whether the call succeeds if the stream exists, and leaves it unchanged. Default: true.
     ///
     /// The options that were set are compared with the stream. Another [`shard_count`](Self::shard_count) is an error.
     /// Other differences are logged as a `tracing` warning, or to stderr if the program has no subscriber.

@@ -1,20 +1,14 @@
 //! Changes the settings of existing subscriptions.
 
 use super::policy::SubscriptionPolicy;
-use crate::{
-    client::Client,
-    cluster::Target,
-    error::{Error, ErrorKind, Result},
-    retry::Operation,
-    value::described,
-};
+use crate::{client::Client, cluster::Target, error::Result, retry::Operation, value::described};
 use hstreamdb_proto::management as wire;
 
 /// New settings for [`Client::alter_subscription`]. A setting that is not set stays unchanged.
 ///
 /// ```no_run
 /// # async fn example(client: hstreamdb::Client) -> hstreamdb::Result<()> {
-/// use hstreamdb::AlterSubscriptionOptions;
+/// use hstreamdb::admin::AlterSubscriptionOptions;
 ///
 /// let options = AlterSubscriptionOptions::new().ack_timeout_secs(30).backoff_base_ms(500);
 /// let settings = client.alter_subscription("billing", options).await?;
@@ -158,7 +152,7 @@ impl Client {
     /// - `PermissionDenied` unless the token may read the stream. With a dead-letter stream, a change of the ack
     ///   timeout, the back-off or the delivery limit also needs the right to write to that stream. A hold needs the
     ///   right to manage the stream.
-    /// - `Unimplemented` if the server lacks the call or one of the settings.
+    /// - `Unimplemented` on an upstream server.
     /// - `OutcomeUnknown` if the connection broke after the request was sent. The call can be repeated.
     pub async fn alter_subscription(
         &self,
@@ -181,46 +175,14 @@ impl Client {
             resume: options.resume.unwrap_or(false),
         };
         let operation = Operation::once("alter subscription");
-        let has_worker_settings =
-            options.backoff_on_lost_worker.or(options.shared).or(options.strict_order).is_some();
-        // An earlier release would ignore the field. A node that knows it forwards the call only to an owner that does
-        // too.
-        let target = match options.hold_records {
-            _ if has_worker_settings => self.node_with_worker_settings(operation.name, id).await?,
-            Some(_) => {
-                let holding = SubscriptionPolicy { hold_records: true, ..SubscriptionPolicy::default() };
-                self.node_for(operation.name, &holding, id).await?
-            }
-            None => Target::Subscription(id),
-        };
         let wire::SubscriptionSettings { ack_timeout_secs, max_unacked_records, policy } =
-            self.manage(operation, Some(id), target, request).await?;
+            self.manage(operation, Some(id), Target::Subscription(id), request).await?;
         let backs_off = policy.as_ref().and_then(|policy| policy.queue?.backoff_on_lost_worker);
-        // Behind a load balancer, the call may have reached another node than the one that was asked.
-        if has_worker_settings && backs_off.is_none() {
-            let error = Error::new(ErrorKind::Unimplemented, operation.name).with_resource(id);
-            return Err(error.with_may_have_been_applied(true).with_message(
-                "a node before 0.9 has applied the settings except shared, strict_order and \
-                 backoff_on_lost_worker; upgrade it",
-            ));
-        }
-        if options.resume == Some(true) && max_unacked_records == 0 {
-            let error = Error::new(ErrorKind::Unimplemented, operation.name).with_resource(id);
-            return Err(error.with_may_have_been_applied(true).with_message(
-                "a node before 1.0 has ignored resume and applied the other settings; set max_unacked_records",
-            ));
-        }
         let (_, policy) = SubscriptionPolicy::from_wire(policy.unwrap_or_default());
-        if options.hold_records == Some(true) {
-            if !policy.hold_records {
-                let error = Error::new(ErrorKind::Unimplemented, operation.name).with_resource(id);
-                return Err(error.with_message(
-                    "a node before 0.8 has ignored hold_records and applied the other settings; upgrade it",
-                ));
-            }
-            if let Ok((subscription, _)) = self.get_subscription(id).await {
-                self.warn_of_partial_hold(id, &subscription.stream).await;
-            }
+        if options.hold_records == Some(true)
+            && let Ok((subscription, _)) = self.get_subscription(id).await
+        {
+            self.warn_of_partial_hold(id, &subscription.stream).await;
         }
         Ok(SubscriptionSettings {
             ack_timeout_secs,
@@ -228,17 +190,5 @@ impl Client {
             policy,
             backoff_on_lost_worker: backs_off.unwrap_or(false),
         })
-    }
-
-    /// Finds a node that has `backoff_on_lost_worker`, and can change the sharing and the order. It checks the others.
-    pub(super) async fn node_with_worker_settings(
-        &self,
-        operation: &'static str,
-        id: &str,
-    ) -> Result<Target<'static>> {
-        let refusal = "the server has no backoff_on_lost_worker, and cannot change shared or strict_order; \
-                       nothing was changed: upgrade all nodes to 0.9";
-        // They came with the same release as editions.
-        self.supporting_node(operation, id, |node| node.edition.is_none().then_some(refusal)).await
     }
 }

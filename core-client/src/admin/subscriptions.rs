@@ -7,20 +7,22 @@ use super::{
 };
 use crate::{
     client::Client,
-    cluster::{Capabilities, Settings, Target, unary},
+    cluster::{Target, unary},
     error::{Error, ErrorKind, Result},
     named_enum::named_enum,
     options::{OptionScope, OptionValue, Setting, snake_case},
-    retry::{Effect, Operation},
+    retry::Operation,
+    spelling::typed,
     value::{described, words},
 };
 use hstreamdb_proto::api::{self, SpecialOffset};
-use hstreamdb_proto::edition::Scope;
 use hstreamdb_proto::management::ChosenSubscriptionSettings;
 use hstreamdb_proto::metadata::STORED_CHECKPOINTS;
 use std::time::Duration;
+use tonic::Request;
 use tonic::metadata::MetadataValue;
-use tonic::{Request, Status};
+
+const OPERATION: &str = "create subscription";
 
 named_enum! {
     /// Where a new subscription starts.
@@ -48,9 +50,8 @@ impl StartFrom {
 
 /// Options for [`Client::create_subscription`].
 ///
-/// With an [edition](crate::ClientBuilder::edition), a subscription includes the stored records, and may already exist.
-/// Without one, it starts after the latest record, has an ack timeout of 600 s, allows 10,000
-/// unacknowledged records and does not limit redeliveries.
+/// By default, a subscription includes the stored records, has an ack timeout of 600 s, allows 10,000 unacknowledged
+/// records, does not limit redeliveries, and may already exist.
 ///
 /// ```
 /// # #[tokio::main]
@@ -61,9 +62,9 @@ impl StartFrom {
 /// # let node = Node::start(config).await.unwrap();
 /// # let client = hstreamdb::Client::connect(&node.url()).await?;
 /// # client.create_stream("orders", Default::default()).await?;
-/// use hstreamdb::{StartFrom, SubscriptionOptions};
+/// use hstreamdb::SubscriptionOptions;
 ///
-/// let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(60);
+/// let options = SubscriptionOptions::new().ack_timeout_secs(60);
 /// let subscription = client.create_subscription("billing", "orders", options).await?;
 /// assert_eq!(subscription.ack_timeout_secs, 60);
 /// # Ok(())
@@ -105,7 +106,7 @@ impl SubscriptionOptions {
         self
     }
 
-    /// Sets where the subscription starts. Default: `Earliest` with an edition, otherwise `Latest`.
+    /// Sets where the subscription starts. Default: `Earliest`.
     pub fn offset(mut self, offset: StartFrom) -> Self {
         self.chosen.offset = Some(offset.to_wire());
         self
@@ -166,8 +167,7 @@ impl SubscriptionOptions {
         self
     }
 
-    /// Sets whether the call succeeds if the subscription exists, and leaves it unchanged. Default: only with an
-    /// edition.
+    /// Sets whether the call succeeds if the subscription exists, and leaves it unchanged. Default: true.
     ///
     /// The stream and the options that were set are compared with the subscription. Another stream,
     /// [`strict_order`](Self::strict_order) or [`shared`](Self::shared) is an error. Other differences are logged as a
@@ -212,33 +212,6 @@ impl SubscriptionOptions {
         Ok(self)
     }
 
-    /// Adds the edition's values for the options that are not given.
-    fn resolved(&self, client: &Settings) -> Result<Self> {
-        let edition = client
-            .defaults(Scope::Subscription)
-            .try_fold(Self::new(), |options, (name, value)| options.set(name, value))?;
-        let given = self.chosen.clone();
-        let default = edition.chosen;
-        let chosen = ChosenSubscriptionSettings {
-            ack_timeout_secs: given.ack_timeout_secs.or(default.ack_timeout_secs),
-            max_unacked_records: given.max_unacked_records.or(default.max_unacked_records),
-            offset: given.offset.or(default.offset),
-            redeliver_on_disconnect: given.redeliver_on_disconnect.or(default.redeliver_on_disconnect),
-            max_deliveries: given.max_deliveries.or(default.max_deliveries),
-            dead_letter_stream: given.dead_letter_stream.or(default.dead_letter_stream),
-            backoff_base_ms: given.backoff_base_ms.or(default.backoff_base_ms),
-            backoff_max_ms: given.backoff_max_ms.or(default.backoff_max_ms),
-            strict_order: given.strict_order.or(default.strict_order),
-            shared: given.shared.or(default.shared),
-            hold_records: given.hold_records.or(default.hold_records),
-        };
-        Ok(SubscriptionOptions {
-            chosen,
-            if_not_exists: self.if_not_exists.or(edition.if_not_exists),
-            ..*self
-        })
-    }
-
     /// Returns the settings of a new subscription, with the defaults filled in.
     fn request(&self, id: &str, stream: &str) -> (api::Subscription, SubscriptionPolicy) {
         let chosen = &self.chosen;
@@ -247,7 +220,7 @@ impl SubscriptionOptions {
             stream_name: stream.to_owned(),
             ack_timeout_seconds: chosen.ack_timeout_secs.unwrap_or(600),
             max_unacked_records: chosen.max_unacked_records.unwrap_or(10_000),
-            offset: chosen.offset.unwrap_or(SpecialOffset::Latest) as i32,
+            offset: chosen.offset.unwrap_or(SpecialOffset::Earliest) as i32,
             creation_time: None,
         };
         let policy = SubscriptionPolicy {
@@ -318,17 +291,15 @@ described! {
 }
 
 impl Client {
-    /// Creates a subscription to a stream. With [`if_not_exists`](SubscriptionOptions::if_not_exists), returns the
-    /// existing subscription if there is one.
+    /// Creates a subscription to a stream, or returns the existing one.
     ///
     /// # Errors
-    /// - `AlreadyExists` unless `if_not_exists` is set, `InvalidArgument`.
-    /// - `FailedPrecondition` if the stream does not exist, or if `if_not_exists` is set and the subscription has
-    ///   another stream, order or sharing.
+    /// - `AlreadyExists` if [`if_not_exists`](SubscriptionOptions::if_not_exists) is false, `InvalidArgument`.
+    /// - `FailedPrecondition` if the stream does not exist, or if the subscription exists with another stream, order or
+    ///   sharing.
     /// - `NotFound` if the dead-letter stream does not exist.
     /// - `Unimplemented` if the server does not support one of the options.
-    /// - `OutcomeUnknown` if the connection broke after the request was sent. Only with `if_not_exists` does the client
-    ///   retry instead.
+    /// - `OutcomeUnknown` if `if_not_exists` is false and the connection broke after the request was sent.
     pub async fn create_subscription(
         &self,
         id: &str,
@@ -345,25 +316,28 @@ impl Client {
         stream: &str,
         options: &SubscriptionOptions,
     ) -> Result<(SubscriptionInfo, SubscriptionPolicy)> {
-        const OPERATION: &str = "create subscription";
-        let resolved = &options.resolved(self.cluster.settings())?;
-        let (request, policy) = &resolved.request(id, stream);
+        let (request, policy) = &options.request(id, stream);
         if options.has_zero_duration && request.ack_timeout_seconds == 0 {
             let error = Error::new(ErrorKind::InvalidArgument, OPERATION).with_resource(id);
             return Err(error.with_message("ack_timeout is zero; it must be at least 1 second"));
         }
-        let create = |operation| async move {
-            let created = self.send_subscription(operation, request, policy).await?;
-            if resolved.chosen.offset.is_none() {
-                self.warn_of_skipped_records(id, stream).await;
-            }
-            Ok(created)
-        };
-        if resolved.if_not_exists != Some(true) {
+        self.check_support(id, policy).await.map_err(|error| error.with_operation(OPERATION))?;
+        let create = |operation| self.send_subscription(operation, request, policy);
+        if !options.if_not_exists.unwrap_or(true) {
             return create(Operation::once(OPERATION)).await;
         }
         let inspect = || self.existing_subscription(id, stream, &options.chosen);
         self.create_unless_exists(|| create(Operation::repeatable(OPERATION)), inspect).await
+    }
+
+    /// Refuses a policy on an upstream server, which would ignore it.
+    async fn check_support(&self, id: &str, policy: &SubscriptionPolicy) -> Result<()> {
+        let names: Vec<_> = policy.chosen_options().into_iter().map(typed).collect();
+        if names.is_empty() || self.cluster.has_extensions().await? {
+            return Ok(());
+        }
+        let text = format!("the server has no redelivery policies; leave out {}", names.join(", "));
+        Err(Error::new(ErrorKind::Unimplemented, OPERATION).with_resource(id).with_message(text))
     }
 
     async fn send_subscription(
@@ -374,26 +348,10 @@ impl Client {
     ) -> Result<(SubscriptionInfo, SubscriptionPolicy)> {
         let id = request.subscription_id.as_str();
         let keys = policy.to_metadata();
-        // A node would ignore a policy that it lacks. A repeatable call may move to another node, so each attempt asks
-        // its node. Another call asks beforehand, because any failure within its attempt would leave the outcome
-        // unknown.
-        let (target, asks_node) = match (keys.is_empty(), operation.effect) {
-            (true, _) => (Target::Any, false),
-            (false, Effect::Once) => (self.node_for(operation.name, policy, id).await?, false),
-            (false, _) => (Target::Any, true),
-        };
-        let created = self.cluster.call(operation, Some(id), target, |mut client| {
+        let created = self.cluster.call(operation, Some(id), Target::Any, |mut client| {
             let mut request = Request::new(request.clone());
             *request.metadata_mut() = keys.clone();
-            async move {
-                if asks_node {
-                    let node = Capabilities::from_metadata(client.describe_cluster(()).await?.metadata());
-                    if let Some(reason) = policy.unsupported_by(node.unwrap_or_default()) {
-                        return Err(Status::unimplemented(reason));
-                    }
-                }
-                client.create_subscription(request).await
-            }
+            async move { client.create_subscription(request).await }
         });
         let created = created.await?;
         if policy.hold_records {
@@ -413,16 +371,6 @@ impl Client {
         let comparison = chosen.compare(stream, &subscription, &policy);
         let resource = (subscription.into(), SubscriptionPolicy::from_wire(policy).1);
         Ok(Existing { resource, comparison, may_be_incomplete: false })
-    }
-
-    /// Finds a node that supports the policy.
-    pub(super) async fn node_for(
-        &self,
-        operation: &'static str,
-        policy: &SubscriptionPolicy,
-        id: &str,
-    ) -> Result<Target<'static>> {
-        self.supporting_node(operation, id, |node| policy.unsupported_by(node)).await
     }
 
     /// Deletes a subscription. With `force`, it is deleted even if consumers are attached.

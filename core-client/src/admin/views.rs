@@ -1,7 +1,6 @@
 //! Management and querying of views. A view is the continuously updated result of a query.
 
 use super::{
-    edition::Subject,
     names, positive_secs_as_ms,
     queries::{ParsedSql, TaskState},
 };
@@ -10,7 +9,6 @@ use crate::{
     cluster::{Resource, Target, unary},
     error::{Error, ErrorKind, Result},
     retry::Operation,
-    row::{self, Row},
     value::described,
 };
 use hstreamdb_proto::api::{self, ErrorCode, ResourceType};
@@ -99,26 +97,7 @@ impl Client {
         unary!(self.cluster, delete_view(request), operation, Some(id)).await
     }
 
-    /// Runs a `SELECT` on a view and returns one row for each matching group, with type labels, in one
-    /// response of at most 30 MiB.
-    ///
-    /// Prefer [`execute`](Self::execute), which returns plain values and results of any size. Use this call if
-    /// you need the labels.
-    ///
-    /// The client asks the server which view the statement reads, looks up the view's owner, and sends the statement
-    /// to that node.
-    ///
-    /// # Errors
-    /// `InvalidArgument` if the statement is not a `SELECT`, `NotFound` if it does not name a view,
-    /// `Overloaded` if the result is too large, `Internal` if execution fails, `Unimplemented`, `Unavailable`,
-    /// `Timeout`, `Closed`. Upstream servers also return `NotFound` if the view's query is not running.
-    pub async fn execute_view_query(&self, sql: &str) -> Result<Vec<Row>> {
-        let read = |operation| self.view_rows(operation, sql);
-        let rows =
-            self.in_edition(Operation::sql_read("execute view query"), Subject::sql(sql), read).await?;
-        Ok(rows.into_iter().map(row::from_wire).collect())
-    }
-
+    /// Runs a `SELECT` on a view of an upstream server, at the view's owner.
     pub(crate) async fn view_rows(&self, operation: Operation, sql: &str) -> Result<Vec<Struct>> {
         let view = self.view_of(operation, sql).await?;
         let request = api::ExecuteViewQueryRequest { sql: sql.to_owned() };
@@ -132,35 +111,6 @@ impl Client {
             Ok(ParsedSql::ViewSelect { view }) => self.get_view(&view).await.is_ok(),
             _ => false,
         }
-    }
-
-    /// Like [`execute_view_query`](Self::execute_view_query), but prefixes the names in the statement with
-    /// `namespace`. Use it for a view that was created with a namespace.
-    ///
-    /// For any other view, prefer [`execute`](Self::execute).
-    ///
-    /// # Errors
-    /// As [`execute_view_query`](Self::execute_view_query).
-    pub async fn execute_view_query_with_namespace(&self, sql: &str, namespace: &str) -> Result<Vec<Row>> {
-        let operation = Operation::sql_read("execute view query");
-        let view = self.view_of(operation, sql).await?.map(|view| format!("{namespace}{view}"));
-        let request = api::ExecuteViewQueryWithNamespaceRequest {
-            sql: sql.to_owned(),
-            namespace: namespace.to_owned(),
-        };
-        let (resource, target) = self.route_to_view(view.as_deref());
-        let read = |operation| {
-            let request = request.clone();
-            unary!(
-                self.cluster,
-                execute_view_query_with_namespace(request),
-                operation,
-                resource,
-                target.clone()
-            )
-        };
-        let response = self.in_edition(operation, Subject::Statement { sql, namespace }, read).await?;
-        Ok(response.results.into_iter().map(row::from_wire).collect())
     }
 
     /// Returns the view that a statement reads, or `None` for a `SELECT` without `FROM`.

@@ -8,7 +8,6 @@ use crate::{
     cluster::NodeAddress,
     error::{Error, ErrorKind, Result},
     options::{OptionScope, OptionValue, snake_case},
-    parameters::Parameters,
     reader::PolledReaderOptions,
     record::{Offset, RecordId},
     spelling::typed,
@@ -48,8 +47,6 @@ pub enum ArgumentKind {
     Struct(&'static StructSpec),
     /// An unsigned 64-bit quantity, such as a size in bytes.
     Count,
-    /// The values for the placeholders of a statement: a list, a map, or their JSON text with type labels.
-    Parameters,
     /// A record id, or its text.
     RecordId,
 }
@@ -258,26 +255,6 @@ impl Argument for JsonText {
             }
             other => Err(name.expected("JSON text or a map", &other)),
         }
-    }
-}
-
-impl Argument for Parameters {
-    const KIND: ArgumentKind = ArgumentKind::Parameters;
-    const OPTIONAL: bool = true;
-
-    fn from_value(value: Value, name: Name) -> Result<Self> {
-        let JsonText(text) = match value {
-            Value::List(_) => {
-                value.check_json().map_err(|(path, reason)| name.refuse(&path.describe(&reason)))?;
-                JsonText(value.into_exact_json().to_string())
-            }
-            other => JsonText::from_value(other, name)?,
-        };
-        Parameters::from_json(&text).map_err(|error| name.refuse(error.message()))
-    }
-
-    fn absent() -> Option<Self> {
-        Some(Parameters::default())
     }
 }
 

@@ -19,7 +19,7 @@ use crate::{
         ClusterRates, ClusterStats, ConnectorHealth, ConnectorInfo, ConnectorKind, ConnectorTest,
         ConsumerInfo, DeleteStreamOptions, Finding, JobDetails, JobPage, JobState, ListJobsOptions,
         NodeStats, ParsedSql, ProducerName, QueryInfo, QueueInfo, QueueOptions, ResourceKind,
-        RetentionReport, Row, Schema, ShardInfo, SourceStream, StartFrom, Stat, StorageUsage, StreamInfo,
+        RetentionReport, Schema, ShardInfo, SourceStream, StartFrom, Stat, StorageUsage, StreamInfo,
         StreamOptions, StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionLag,
         SubscriptionOptions, SubscriptionSettings, SubscriptionStatus, TrimOptions, ViewInfo,
         subscription_results::{self, SubscriptionDetails, SubscriptionInfo},
@@ -27,7 +27,6 @@ use crate::{
     client::Client,
     cluster::{Node, NodeAddress},
     error::{Error, ErrorKind, Result},
-    parameters::Parameters,
     reader::PolledReaderOptions,
     record::{Offset, RecordId},
     value::{Count, IntoValue as _, Shape, Value},
@@ -238,10 +237,10 @@ macro_rules! argument_spec {
 
 calls! {
     Streams {
-        /// Creates a stream and returns it.
+        /// Creates a stream unless it exists, and returns it.
         create_stream(name: String; options: StreamOptions) -> StreamInfo,
         [
-            AlreadyExists, FailedPrecondition "if the stream may exist and has another number of shards",
+            AlreadyExists "only if `if_not_exists` is false", FailedPrecondition "if the stream exists with another number of shards",
             InvalidArgument "if the server rejects the name or an option",
             Unimplemented "if the server does not support one of the options", OutcomeUnknown
         ],
@@ -476,7 +475,7 @@ calls! {
         cancel_job(queue: String, id: RecordId; include_dead: Option<bool>) -> CancelOutcome,
         [
             NotFound "also if the queue has no such job, or for the id of a duplicate",
-            FailedPrecondition "if a node runs a release before 0.9, or at a limit of the cancellations or the search",
+            FailedPrecondition "at a limit of the cancellations or the search",
             Unimplemented, OutcomeUnknown
         ],
         |client| client.cancel_job_with(&queue, id, CancelJobOptions { include_dead: include_dead.unwrap_or(false) });
@@ -486,7 +485,7 @@ calls! {
         retry_job(queue: String, id: RecordId) -> RecordId,
         [
             NotFound "also if the job is neither in a back-off nor dead",
-            FailedPrecondition "if its dead letter has been retried before, or a node runs a release before 0.9",
+            FailedPrecondition "if its dead letter has been retried before",
             Unimplemented, OutcomeUnknown
         ],
         |client| client.retry_job(&queue, id);
@@ -599,7 +598,7 @@ calls! {
         /// Starts a continuous query: `CREATE STREAM … AS SELECT …`, `INSERT INTO … SELECT …` or `CREATE VIEW
         /// … AS SELECT …`. Prefer `execute`, unless you need to choose the query's name or a
         /// `namespace`, which is a prefix for the names in the statement. The query runs until it is
-        /// terminated. It processes new records, or all records with an edition or `WITH (START = EARLIEST)`.
+        /// terminated. It includes the stored records, unless it has `WITH (START = LATEST)`.
         create_query(name: String, sql: String; namespace: Option<String>) -> QueryInfo,
         [AlreadyExists, InvalidArgument "if the server rejects the name or the statement", Unimplemented, OutcomeUnknown],
         |client| async {
@@ -639,18 +638,6 @@ calls! {
         [NotFound, FailedPrecondition, Unimplemented, OutcomeUnknown],
         |client| client.delete_query(&query);
 
-        /// Runs a statement, such as `CREATE`, `DROP` or `INSERT`, and returns its rows, in which SQL numbers
-        /// and times have type labels such as `{"$numberLong": "22"}`. Prefer `execute`, which
-        /// returns plain values and the outcome of a change. `params` has the values for the placeholders of an
-        /// `INSERT … VALUES`, an `UPDATE`, a `DELETE` or an `EXPLAIN`. A change of a table that ends with
-        /// `WITH (WAIT = TRUE)` returns one row with its `row_count`. With `RETURNING`, it returns the changed rows.
-        execute_query(sql: String; params: Parameters) -> Vec<Row>,
-        [
-            InvalidArgument "if the server rejects the statement", NotFound, AlreadyExists,
-            Internal "if execution fails", Unimplemented, OutcomeUnknown
-        ],
-        |client| client.execute_query_with(&sql, &params);
-
         /// Returns the name that a `SELECT` reads from, without checking that it is a view. Returns no value
         /// if this client version does not know the kind of statement.
         parse_sql(sql: String) -> Option<String>,
@@ -679,22 +666,6 @@ calls! {
         delete_view(view: String; ignore_missing: bool = false) -> (),
         [NotFound, FailedPrecondition "if the view's query has not been terminated", Unimplemented, OutcomeUnknown],
         |client| client.delete_view(&view, ignore_missing);
-
-        /// Runs a `SELECT` on a view and returns one row for each matching group, with type labels. Prefer
-        /// `execute`, which returns plain values and results of any size. Use this call if you need the
-        /// labels, or `namespace`, which is a prefix for the names in the statement.
-        execute_view_query(sql: String; namespace: Option<String>) -> Vec<Row>,
-        [
-            InvalidArgument "if the statement is not a `SELECT`",
-            NotFound "if it does not name a view", Internal "if execution fails",
-            Unimplemented
-        ],
-        |client| async {
-            match namespace {
-                Some(namespace) => client.execute_view_query_with_namespace(&sql, &namespace).await,
-                None => client.execute_view_query(&sql).await,
-            }
-        };
     }
 
     Schemas {

@@ -6,7 +6,6 @@ use std::{collections::BTreeSet, fs, path::Path};
 const WITHOUT_ROW: &[&str] = &[
     "append",
     "append_batch",
-    "append_batch_with",
     "shard_map",
     "call",
     "call_within",
@@ -27,13 +26,11 @@ const WITHOUT_ROW: &[&str] = &[
     "cancel_job_with",
     "delete_subscription_with",
     "seek_subscription_with",
-    "execute_query_with",
     "execute_statement",
     "trim_stream_with",
     "trim_shard_with",
     "trim_shards_with",
     "create_query_with_namespace",
-    "execute_view_query_with_namespace",
 ];
 
 /// Collects the names of the async methods of `Client` in the source files under `directory`.

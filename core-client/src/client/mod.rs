@@ -39,7 +39,7 @@ use std::{
 /// use std::time::Duration;
 ///
 /// // `url` is an address such as "hstream://127.0.0.1:6570".
-/// let client = Client::builder().url(url).edition(2028).await?;
+/// let client = Client::connect(&url).await?;
 /// client.create_stream("orders", StreamOptions::new().shard_count(3)).await?;
 /// let id = client.append("orders", Record::raw("2 apples")).await?;
 /// println!("stored as {id}");
@@ -61,14 +61,17 @@ impl Client {
         Ok(Client { cluster, direct })
     }
 
+    /// See [`upstream_client`](crate::bindings::upstream_client).
+    pub(crate) fn failing_fast(&self) -> Client {
+        Client { cluster: self.cluster.failing_fast(), direct: self.direct.clone() }
+    }
+
     /// Connects with default options to a URL such as `hstream://host:6570,host2`. Use `hstreams://` for TLS. One
     /// reachable address is enough.
     ///
-    /// A new program should choose an [edition](ClientBuilder::edition) with [`builder`](Self::builder) instead.
-    ///
     /// # Errors
-    /// Fails within the connect timeout (5 s): `InvalidArgument` if the URL is malformed, `Unauthenticated`, or
-    /// `Unavailable` with the error of each address.
+    /// Fails within the connect timeout (5 s): `InvalidArgument` if the URL is malformed, `Unauthenticated`,
+    /// `FailedPrecondition` for a node before 1.0, or `Unavailable` with the error of each address.
     pub async fn connect(url: &str) -> Result<Client> {
         Client::builder().url(url).connect().await
     }
@@ -211,7 +214,7 @@ impl Client {
 #[derive(Debug, Clone, Default)]
 #[must_use = "a builder does nothing until `connect`"]
 pub struct ClientBuilder {
-    settings: RawSettings,
+    pub(crate) settings: RawSettings,
 }
 
 impl ClientBuilder {
@@ -221,11 +224,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Chooses a set of better defaults by its year: 2027. `connect` rejects any other year.
-    ///
-    /// Streams then keep their records, new subscriptions and views include the stored records, and creating a
-    /// resource that exists succeeds. The manual's page on editions has the whole list. Options that you set, and the
-    /// settings of existing resources, take precedence.
+    /// Has no effect. `connect` rejects any year but 2028.
+    #[doc(hidden)]
     pub fn edition(mut self, year: u16) -> Self {
         self.settings.edition = Some(year);
         self
@@ -249,15 +249,6 @@ impl ClientBuilder {
         self
     }
 
-    /// Adds a host without a scheme: `host`, `host:6570` or `[::1]:6570`. The scheme of a URL, or else
-    /// [`tls`](Self::tls), decides whether TLS is used.
-    ///
-    /// # Errors
-    /// None. `connect` rejects a malformed address.
-    pub fn host(self, host: impl Into<String>) -> Result<Self> {
-        self.set("hosts", host.into())
-    }
-
     /// Sets an option by name, in snake case or camel case.
     ///
     /// # Errors
@@ -265,14 +256,6 @@ impl ClientBuilder {
     pub fn set(mut self, name: &str, value: impl Into<OptionValue>) -> Result<Self> {
         self.settings.set(name, value.into())?;
         Ok(self)
-    }
-
-    /// Sets whether to use TLS when only hosts are given. For a URL, the scheme decides.
-    ///
-    /// # Errors
-    /// None. `connect` rejects conflicting options.
-    pub fn tls(self, tls: bool) -> Result<Self> {
-        self.set("tls", tls)
     }
 
     /// Sets the trusted CA certificates, in PEM format. Default: the system's root certificates.
@@ -457,14 +440,6 @@ impl ClientBuilder {
     pub fn metadata(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.settings.metadata.push((name.into(), value.into()));
         self
-    }
-
-    /// Sets the language in the user agent `hstreamdb-<lang>/<version>`. Default: `rust`.
-    ///
-    /// # Errors
-    /// None. `connect` rejects anything but printable ASCII.
-    pub fn user_agent_lang(self, language: impl Into<String>) -> Result<Self> {
-        self.set("user_agent_lang", language.into())
     }
 
     /// Connects to `to` whenever the cluster advertises `from`, for NAT and containers.

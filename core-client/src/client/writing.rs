@@ -21,7 +21,6 @@ impl Client {
     /// for one record before it accepts the next.
     ///
     /// While no server is available, the call retries for two minutes. Use `tokio::time::timeout` for a shorter wait.
-    /// The first append to a stream does so only with an edition or `retry_first_append`.
     ///
     /// The client uses an internal producer that sends immediately, so the guarantees of a producer apply, and
     /// concurrent appends share batches, in the order in which their futures are first polled. It caches the 64 most
@@ -71,18 +70,9 @@ impl Client {
     ///
     /// # Errors
     /// Fails only if no record was appended. The outcome has the result of each record.
-    pub async fn append_batch(&self, stream: &str, batch: RecordBatch) -> Result<AppendOutcome> {
-        self.append_traced(stream, batch, AppendOptions::new()).await
-    }
-
-    async fn append_traced(
-        &self,
-        stream: &str,
-        mut batch: RecordBatch,
-        options: AppendOptions,
-    ) -> Result<AppendOutcome> {
+    pub async fn append_batch(&self, stream: &str, mut batch: RecordBatch) -> Result<AppendOutcome> {
         let span = self.cluster.settings().tracing.send_batch(stream, &mut batch);
-        let result = self.append_packed(stream, batch, options).await;
+        let result = self.append_packed(stream, batch, AppendOptions::new()).await;
         if let Some(span) = span {
             span.end_batch(result.as_ref().map_or_else(Some, AppendOutcome::first_error));
         }
@@ -99,21 +89,6 @@ impl Client {
         let turn = self.direct.enqueue(stream, options);
         let Client { cluster, direct } = self.clone();
         async move { cluster.on_client_runtime(direct.append_batch(&cluster, turn, batch, options)).await }
-    }
-
-    /// As [`append_batch`](Self::append_batch), with compression.
-    ///
-    /// # Errors
-    /// Fails only if no record was appended. `InvalidArgument` if the options are invalid.
-    #[doc(hidden)]
-    #[deprecated(note = "use `append_batch`, or a `producer` with these options")]
-    pub async fn append_batch_with(
-        &self,
-        stream: &str,
-        batch: RecordBatch,
-        options: AppendOptions,
-    ) -> Result<AppendOutcome> {
-        self.append_traced(stream, batch, options).await
     }
 
     /// Returns the stream's current mapping from keys to shards.

@@ -150,7 +150,7 @@ impl Cluster {
     pub(crate) async fn call_extension<Q, T>(
         &self,
         operation: Operation,
-        resource: &str,
+        resource: Option<&str>,
         target: Target<'_>,
         path: &'static str,
         request: Q,
@@ -159,11 +159,11 @@ impl Cluster {
         Q: prost::Message + Clone + 'static,
         T: prost::Message + Default + 'static,
     {
-        match self.call_path(operation, Some(resource), target, path, request).await {
+        match self.call_path(operation, resource, target, path, request).await {
             Ok(response) => Ok(response.into_inner()),
             // An error with a code comes from a server that has the call.
             Err(error) if error.kind() == ErrorKind::Unimplemented && error.code().is_none() => {
-                Err(error.with_message("the node is an upstream server, or runs an earlier release"))
+                Err(error.with_message("the node is an upstream server, or a proxy does not pass the call"))
             }
             Err(error) => Err(error),
         }
@@ -426,9 +426,6 @@ impl Cluster {
                 progress.at(&node, Stage::Silent);
                 return Err(unresponsive_error(&node));
             }
-        }
-        if let Some(edition) = self.settings().edition.filter(|_| operation.needs_edition) {
-            node = Box::pin(self.node_with_edition(edition, Some(node), tried)).await?;
         }
         // Long-running calls bypass admission, so that they do not block others. Statements have their own queue.
         let mut permit = None;

@@ -28,7 +28,7 @@ const MAX_CALLS_IN_FLIGHT: usize = 4;
 const MAX_LINGER: Duration = Duration::from_millis(2);
 /// Number of queued bytes that triggers a call.
 const MAX_BYTES: usize = 1 << 20;
-/// Delay before coalescing is tried again on a node that rejected it. The node may have been upgraded.
+/// Delay before coalescing is tried again on a node that rejected it.
 const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// Larger batches use their own zero-copy call.
 pub(crate) const MAX_COALESCED_BATCH_BYTES: usize = 32 << 10;
@@ -225,7 +225,7 @@ impl Cluster {
             .with_node(node),
             Err(error) => error,
         };
-        // The node may have been downgraded, or a proxy may allow only known calls.
+        // A proxy may allow only known calls.
         let is_refused = matches!(error.kind(), ErrorKind::Unimplemented | ErrorKind::PermissionDenied);
         if is_refused {
             self.0.coalescing.refused.lock().insert(node.clone(), Instant::now());

@@ -2,6 +2,7 @@
 
 use super::{
     BoundCall, ClientEvent, Cluster, Inner, NodeAddress, Settings, SilencePolicy, Target,
+    capabilities::check_release,
     hedging::first_response,
     identity::reported_id,
     nodes_of,
@@ -34,8 +35,8 @@ impl Cluster {
     /// With `lazy_connect`, the first call does that.
     ///
     /// # Errors
-    /// Within the connect timeout: `Unauthenticated` or `PermissionDenied` if a node returned that; otherwise
-    /// `Unavailable`, with the error of each address.
+    /// Within the connect timeout: `Unauthenticated` or `PermissionDenied` if a node returned that; `FailedPrecondition`
+    /// for a node before 1.0; otherwise `Unavailable`, with the error of each address.
     pub(crate) async fn connect(settings: Settings) -> Result<Cluster> {
         let cluster = Cluster::new(settings)?;
         if !cluster.settings().lazy_connect {
@@ -62,6 +63,7 @@ impl Cluster {
         let Some(answer) = self.choose_cluster(&mut survey).await else {
             return Err(connect_error(bootstrap, &survey.failures, self.settings().connection.tls.is_some()));
         };
+        check_release(&answer.address, answer.description.metadata())?;
         self.join_cluster(answer);
         self.report_other_clusters(survey);
         self.0.first_contact.mark_made();
@@ -190,7 +192,7 @@ impl Cluster {
     pub(crate) async fn reconnect(&self) -> Result<()> {
         self.0.pool.retain(|_| false);
         self.0.owners.clear();
-        self.0.capabilities.lock().clear();
+        self.0.extended_nodes.lock().clear();
         self.refresh_nodes().await
     }
 
@@ -247,6 +249,7 @@ impl Cluster {
         if !self.0.identity.admits(reported_id(response.metadata()), self.is_bootstrap_address(address)) {
             return Err(Error::other_cluster("describe cluster").with_node(address));
         }
+        check_release(address, response.metadata())?;
         self.note_capabilities(address, response.metadata());
         Ok(response.into_inner())
     }
@@ -279,9 +282,9 @@ impl Cluster {
         for node in changes.removed {
             self.0.owners.forget_node(&node.address);
             self.0
-                .capabilities
+                .extended_nodes
                 .lock()
-                .retain(|address, _| *address != node.address || self.is_bootstrap_address(address));
+                .retain(|address| *address != node.address || self.is_bootstrap_address(address));
             self.events().send(ClientEvent::NodeRemoved(node));
         }
         for node in changes.added {

@@ -35,7 +35,7 @@ const CONFIRMING_SURVEYS: usize = 12;
 /// Maximum accepted length of a cluster id in bytes. The id is sent with every call.
 const MAX_LENGTH: usize = 64;
 
-/// Returns the cluster id in a response. Upstream servers and earlier releases send none.
+/// Returns the cluster id in a response. Upstream servers send none.
 pub(super) fn reported_id(metadata: &MetadataMap) -> Option<&HeaderValue> {
     let headers: &HeaderMap = metadata.as_ref();
     headers.get(CLUSTER_ID).filter(|reported_id| reported_id.len() <= MAX_LENGTH)
@@ -126,7 +126,7 @@ impl Cluster {
     pub(super) fn join_cluster(&self, answer: Answer) {
         self.0.identity.replace(answer.cluster_id().cloned());
         self.0.owners.clear();
-        self.0.capabilities.lock().clear();
+        self.0.extended_nodes.lock().clear();
         let Answer { address, connection, description, connect_time } = answer;
         self.0.pool.adopt(&address, connection, connect_time);
         self.note_capabilities(&address, description.metadata());
@@ -279,7 +279,7 @@ mod tests {
         assert!(identity.admits(None, true) && identity.admits(Some(&b), false));
         assert_eq!(identity.header(), None);
         assert!(identity.admits(Some(&a), true) && !identity.admits(Some(&b), true));
-        assert!(identity.admits(None, false), "published servers and older nodes tell none");
+        assert!(identity.admits(None, false), "upstream servers tell none");
         assert_eq!(identity.header(), Some(a));
     }
 }

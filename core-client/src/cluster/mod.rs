@@ -13,7 +13,6 @@ mod dialer;
 mod discovery;
 mod dns;
 mod download;
-mod edition_node;
 mod event;
 mod first_contact;
 mod gateway;
@@ -50,7 +49,7 @@ pub use write_barrier::WriteBarrier;
 pub(crate) use admission::AdmissionKind;
 pub(crate) use background_runtime::{BoundCall, with_timers};
 pub(crate) use call::{ForNode, unary, unresponsive_error};
-pub(crate) use capabilities::Capabilities;
+pub(crate) use capabilities::announces_extensions;
 pub(crate) use coalescing::{CoalesceOutcome, MAX_COALESCED_BATCH_BYTES, outcome_to_result};
 pub(crate) use dns::Resolver;
 pub(crate) use event::EventSender;
@@ -89,7 +88,7 @@ use owners::Owners;
 use pool::Pool;
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};
 use std::{
-    collections::{HashMap, HashSet},
+    collections::HashSet,
     fmt,
     sync::{Arc, Weak},
     time::Duration,
@@ -142,11 +141,16 @@ pub(crate) type HandlerSpawner = fn(BoxFuture<'static, ()>);
 /// The cluster handle shared by a client and its components. Background tasks end on `close` or when the last
 /// clone is dropped.
 #[derive(Clone)]
-pub(crate) struct Cluster(
-    Arc<Inner>,
-    /// The deadline for calls through this handle, if the caller set a timeout.
-    Option<Instant>,
-);
+pub(crate) struct Cluster(Arc<Inner>, CallTerms);
+
+/// The rules for the calls through one handle.
+#[derive(Clone, Copy, Default)]
+struct CallTerms {
+    /// The deadline, if the caller set a timeout.
+    end: Option<Instant>,
+    /// Whether opening a producer or a reader fails instead of outlasting an outage.
+    fails_fast: bool,
+}
 
 pub(crate) struct Inner {
     settings: Settings,
@@ -159,7 +163,8 @@ pub(crate) struct Inner {
     /// The subjects of the warnings that a client gives only once.
     warned: Mutex<HashSet<&'static str>>,
     owners: Owners,
-    capabilities: Mutex<HashMap<NodeAddress, Capabilities>>,
+    /// The nodes that have announced our extensions, and have not failed since.
+    extended_nodes: Mutex<HashSet<NodeAddress>>,
     metrics: Arc<Metrics>,
     events: EventSender,
     closed: CancellationToken,
@@ -213,7 +218,7 @@ impl Cluster {
             warned: Mutex::default(),
             settings,
             owners: Owners::default(),
-            capabilities: Mutex::default(),
+            extended_nodes: Mutex::default(),
             metrics,
             events,
             closed: CancellationToken::new(),
@@ -231,17 +236,27 @@ impl Cluster {
     }
 
     fn of(inner: Arc<Inner>) -> Self {
-        Cluster(inner, None)
+        Cluster(inner, CallTerms::default())
     }
 
     /// Returns a handle whose calls must all finish within `timeout` from now.
     pub(crate) fn with_timeout(&self, timeout: Duration) -> Self {
-        Cluster(self.0.clone(), Some(Instant::now() + timeout.min(MAX_DURATION)))
+        let end = Some(Instant::now() + timeout.min(MAX_DURATION));
+        Cluster(self.0.clone(), CallTerms { end, ..self.1 })
+    }
+
+    /// Returns a handle through which opening a producer or a reader does not outlast an outage.
+    pub(crate) fn failing_fast(&self) -> Self {
+        Cluster(self.0.clone(), CallTerms { fails_fast: true, ..self.1 })
+    }
+
+    pub(crate) fn fails_fast(&self) -> bool {
+        self.1.fails_fast
     }
 
     /// Returns the caller's deadline for the current call, if any.
     pub(crate) fn end(&self) -> Option<Instant> {
-        match (self.1, CallLimit::end()) {
+        match (self.1.end, CallLimit::end()) {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),
         }
@@ -428,7 +443,7 @@ impl Cluster {
         if let Some(number) = number {
             self.0.pool.mark_unconfirmed(address, self.min_detection_time() / 2);
             self.0.owners.forget_node(address);
-            self.0.capabilities.lock().remove(address);
+            self.0.extended_nodes.lock().remove(address);
             self.0.metrics.node_suspects.add(1);
             tracing::debug!(node = %address, %error, "node is suspect");
             self.0.events.send(ClientEvent::NodeSuspect { address: address.clone(), error: error.clone() });

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 impl Cluster {
-    /// Runs `open` once or, with the option `retry_open`, for up to `limit` and until the caller's deadline.
+    /// Runs `open` for up to `limit` and until the caller's deadline, or once if the handle fails fast.
     ///
     /// # Errors
     /// As [`retry_through_outage`](Self::retry_through_outage).
@@ -18,7 +18,7 @@ impl Cluster {
         max_attempts: Option<u32>,
         open: impl Fn() -> F,
     ) -> Result<T> {
-        if !self.settings().retry_open {
+        if self.fails_fast() {
             return open().await;
         }
         let own_end = Instant::now() + limit.min(MAX_DURATION);

@@ -9,7 +9,6 @@ use crate::{
 use hstreamdb_proto::api::{
     LookupResourceRequest, LookupShardRequest, LookupSubscriptionRequest, ResourceType, ServerNode,
 };
-use hstreamdb_proto::edition::Edition;
 use hstreamdb_proto::metadata::STATEMENT_OWNER;
 use std::{pin::pin, time::Duration};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -25,15 +24,13 @@ const LOOKUP_HEDGE_DELAY: Duration = Duration::from_millis(500);
 pub(crate) enum Target<'a> {
     /// Any node.
     Any,
-    /// Any node that has an edition.
-    WithEdition,
     /// This node only.
     Node(NodeAddress),
     /// Preferably the node that the shard is assigned to; any other node also works.
     Shard(u64),
     /// Preferably the node that a response has named as the table's owner; any other node forwards the call.
     Table(&'a str),
-    /// The owner of the subscription. Other nodes forward the call, or reject it before 0.7.
+    /// The owner of the subscription. Other nodes forward the call; upstream servers reject it.
     Subscription(&'a str),
     /// The owner of a query, view or connector. Other nodes treat the call likewise.
     Named(ResourceType, &'a str),
@@ -47,7 +44,7 @@ impl Target<'_> {
 
     pub(super) fn resource(&self) -> Option<Resource> {
         match self {
-            Target::Any | Target::WithEdition | Target::Node(_) => None,
+            Target::Any | Target::Node(_) => None,
             Target::Shard(id) => Some(Resource::Shard(*id)),
             Target::Table(name) => Some(Resource::Named(ResourceType::ResView, (*name).to_owned())),
             Target::Subscription(id) => Some(Resource::Subscription((*id).to_owned())),
@@ -143,7 +140,6 @@ impl Cluster {
         match target {
             Target::Node(node) => Ok(node.clone()),
             Target::Any => self.any_node(tried),
-            Target::WithEdition => Box::pin(self.node_with_edition(Edition::E2027, None, tried)).await,
             Target::Shard(id) => {
                 let owner = self.owner(Resource::Shard(*id), progress).await;
                 match owner {

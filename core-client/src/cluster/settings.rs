@@ -15,36 +15,26 @@ use crate::{
     metrics::MetricsRecorder,
     options::{OptionScope, OptionValue, Setting},
     retry::RetryPolicy,
-    spelling::{advice, typed},
+    spelling::typed,
     telemetry::Tracing,
 };
-use hstreamdb_proto::{
-    edition::{Edition, Scope},
-    metadata::EDITION,
-};
+use hstreamdb_proto::{edition, metadata::EDITION};
 use std::{collections::HashSet, fmt, sync::Arc, time::Duration};
 
 /// Unvalidated client options. `finish` checks their combination.
 #[derive(Clone)]
 pub(crate) struct RawSettings {
     pub(crate) urls: Vec<String>,
-    hosts: Vec<String>,
     pub(crate) edition: Option<u16>,
-    /// The options that were set by name. They take precedence over the edition.
-    given: HashSet<&'static str>,
     pub(crate) lazy_connect: bool,
     pub(crate) own_threads: bool,
-    native: bool,
-    reconnect_after_fork: bool,
-    retry_first_append: bool,
-    retry_open: bool,
-    use_tls: Option<bool>,
     tls: TlsSettings,
     pub(crate) credentials: Credentials,
     pub(crate) names: Resolver,
     pub(crate) in_memory: Option<InMemoryConnector>,
     pub(crate) metadata: Vec<(String, String)>,
-    user_agent_lang: String,
+    /// The language in the user agent.
+    pub(crate) language: &'static str,
     pub(crate) host_mapping: Vec<(String, String)>,
     request_timeout: Duration,
     statement_timeout: Duration,
@@ -67,22 +57,15 @@ impl Default for RawSettings {
     fn default() -> Self {
         RawSettings {
             urls: Vec::new(),
-            hosts: Vec::new(),
             edition: None,
-            given: HashSet::new(),
             lazy_connect: false,
             own_threads: false,
-            native: false,
-            reconnect_after_fork: false,
-            retry_first_append: false,
-            retry_open: false,
-            use_tls: None,
             tls: TlsSettings::default(),
             credentials: Credentials::default(),
             names: Resolver::default(),
             in_memory: None,
             metadata: Vec::new(),
-            user_agent_lang: "rust".into(),
+            language: "rust",
             host_mapping: Vec::new(),
             request_timeout: Duration::from_secs(5),
             statement_timeout: Duration::ZERO,
@@ -105,18 +88,10 @@ impl Default for RawSettings {
 impl RawSettings {
     pub(crate) fn set(&mut self, name: &str, value: OptionValue) -> Result<()> {
         let setting = Setting::new(OptionScope::Client, name, value)?;
-        self.given.insert(setting.name());
         match setting.name() {
             "url" => self.urls.push(setting.text()?),
-            "urls" => self.urls.extend(setting.text_list()?),
-            "hosts" => self.hosts.extend(setting.text_list()?),
             "edition" => self.edition = Some(setting.integer()?),
             "lazy_connect" => self.lazy_connect = setting.bool()?,
-            "native" => self.native = setting.bool()?,
-            "reconnect_after_fork" => self.reconnect_after_fork = setting.bool()?,
-            "retry_first_append" => self.retry_first_append = setting.bool()?,
-            "retry_open" => self.retry_open = setting.bool()?,
-            "tls" => self.use_tls = Some(setting.bool()?),
             "tls_ca_pem" => self.tls.ca = Some(Pem::Text(setting.bytes()?)),
             "tls_ca_path" => self.tls.ca = Some(Pem::File(setting.text()?.into())),
             "tls_use_system_roots" => self.tls.use_system_roots = setting.bool()?,
@@ -129,7 +104,6 @@ impl RawSettings {
             "username" => self.credentials.username = Some(setting.text()?),
             "password" => self.credentials.password = Some(setting.text()?),
             "metadata" => self.metadata = setting.text_map()?,
-            "user_agent_lang" => self.user_agent_lang = setting.text()?,
             "host_mapping" => self.host_mapping = setting.text_map()?,
             "request_timeout_ms" => self.request_timeout = setting.millis()?,
             "statement_timeout_ms" => self.statement_timeout = setting.millis()?,
@@ -152,41 +126,23 @@ impl RawSettings {
 
     /// Validates the options and converts them to [`Settings`].
     pub(crate) fn finish(&self) -> Result<Settings> {
-        let Some(year) = self.edition else { return self.validated(None) };
-        let edition: Edition =
-            year.to_string().parse().map_err(|reason: String| refuse("edition", &reason))?;
-        let mut resolved = self.clone();
-        for (name, value) in edition.values(Scope::Client).filter(|(name, _)| !self.given.contains(name)) {
-            resolved.set(name, value.into())?;
+        if let Some(year) = self.edition {
+            edition::check(&year.to_string()).map_err(|reason| refuse("edition", &reason))?;
         }
-        // Every call names the edition. The server reads it in those that run SQL or create a connector.
-        resolved.metadata.push((EDITION.to_owned(), edition.to_string()));
-        resolved.validated(Some(edition))
-    }
-
-    fn validated(&self, edition: Option<Edition>) -> Result<Settings> {
         let (bootstrap, tls) = self.addresses()?;
         if !tls && self.tls.is_set() {
             return Err(refuse(
                 "url",
-                &advice(
-                    "TLS options are set, but the url does not ask for TLS; write hstreams://[, or set {tls}]",
-                ),
+                "TLS options are set, but the url does not ask for TLS; write hstreams://",
             ));
         }
-        let agent = format!("hstreamdb-{}/{VERSION}", self.user_agent_lang);
-        if !agent.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(refuse("user_agent_lang", "it is not printable ASCII without spaces"));
-        }
-        let headers = CallHeaders::new(&self.credentials, &self.metadata)?;
+        let mut metadata = self.metadata.clone();
+        // Without this header, a node of release 1.0 applies other defaults to SQL and connectors.
+        metadata.push((EDITION.to_owned(), edition::YEAR.to_owned()));
+        let headers = CallHeaders::new(&self.credentials, &metadata)?;
         Ok(Settings {
-            edition,
             lazy_connect: self.lazy_connect,
             own_threads: self.own_threads,
-            native: self.native,
-            reconnect_after_fork: self.reconnect_after_fork,
-            retry_first_append: self.retry_first_append,
-            retry_open: self.retry_open,
             bootstrap,
             host_mapping: HostMapping::new(&self.host_mapping)?,
             request_timeout: self.request_timeout,
@@ -205,7 +161,7 @@ impl RawSettings {
                 headers,
                 names: self.names.clone(),
                 in_memory: self.in_memory.clone(),
-                user_agent: agent,
+                user_agent: format!("hstreamdb-{}/{VERSION}", self.language),
                 connect_timeout: self.connect_timeout,
                 max_receive_bytes: self.max_receive_bytes,
                 channels_per_node: self.channels_per_node.max(1),
@@ -217,23 +173,14 @@ impl RawSettings {
     /// Returns the bootstrap addresses, and whether they use TLS.
     fn addresses(&self) -> Result<(Vec<NodeAddress>, bool)> {
         let mut addresses: Vec<NodeAddress> = Vec::new();
-        let mut tls = self.use_tls;
+        let mut tls = None;
         for text in &self.urls {
             let url = ServiceUrl::parse(text)?;
             if tls.is_some_and(|tls| tls != url.tls) {
-                return Err(match self.use_tls {
-                    Some(true) => {
-                        refuse("tls", "it is set, but a url does not ask for TLS; write hstreams://")
-                    }
-                    Some(false) => refuse("tls", "it is false, but a url asks for TLS; write hstream://"),
-                    None => refuse("urls", "some addresses ask for TLS and some do not"),
-                });
+                return Err(refuse("url", "some addresses ask for TLS and some do not"));
             }
             tls = Some(url.tls);
             addresses.extend(url.addresses);
-        }
-        for host in &self.hosts {
-            addresses.push(NodeAddress::parse(host.trim()).map_err(|reason| refuse("hosts", &reason))?);
         }
         let mut known = HashSet::new();
         addresses.retain(|address| known.insert(address.clone()));
@@ -282,14 +229,8 @@ impl TotalTimeout {
 /// Validated client settings.
 #[derive(Clone)]
 pub(crate) struct Settings {
-    /// Only the code that resolves options reads it.
-    pub edition: Option<Edition>,
     pub lazy_connect: bool,
     pub own_threads: bool,
-    pub native: bool,
-    pub reconnect_after_fork: bool,
-    pub retry_first_append: bool,
-    pub retry_open: bool,
     pub bootstrap: Vec<NodeAddress>,
     pub host_mapping: HostMapping,
     /// Timeout of one attempt of a unary call.
@@ -310,21 +251,6 @@ pub(crate) struct Settings {
     pub recorder: Option<Arc<dyn MetricsRecorder>>,
     pub tracing: Tracing,
     pub connection: ConnectionSettings,
-}
-
-impl Settings {
-    /// Returns the options that the client's edition sets in a scope, in the form that a builder's `set` takes.
-    pub(crate) fn defaults(
-        &self,
-        scope: Scope,
-    ) -> impl Iterator<Item = (&'static str, &'static str)> + use<> {
-        self.edition.into_iter().flat_map(move |edition| edition.values(scope))
-    }
-
-    /// Whether `WAIT = TRUE` is a default of statements.
-    pub(crate) fn waits_for_outcomes(&self) -> bool {
-        self.defaults(Scope::Statement).any(|entry| entry == ("WAIT", "TRUE"))
-    }
 }
 
 impl fmt::Debug for Settings {
@@ -350,7 +276,6 @@ mod tests {
             let value = match row.kind {
                 OptionKind::Integer { max, .. } => OptionValue::Integer(max),
                 OptionKind::TextMap => OptionValue::TextMap(Vec::new()),
-                OptionKind::TextList => OptionValue::TextList(Vec::new()),
                 OptionKind::Bool => OptionValue::from(true),
                 _ => OptionValue::from("x"),
             };
@@ -368,7 +293,6 @@ mod tests {
         }
         let plain = RawSettings::default();
         assert_eq!(format!("{from_table:?}"), format!("{plain:?}"));
-        assert_eq!(from_table.user_agent_lang, plain.user_agent_lang);
     }
 
     #[test]
@@ -389,28 +313,32 @@ mod tests {
     }
 
     #[test]
-    fn an_edition_sets_only_the_options_that_are_not_given() {
+    fn only_the_year_2028_is_accepted() {
         let mut raw = RawSettings::default();
-        for (name, value) in [("url", "hstream://a"), ("native", "false"), ("edition", "2027")] {
-            raw.set(name, value.into()).unwrap();
-        }
-        let settings = raw.finish().unwrap();
-        assert!(!settings.native && settings.reconnect_after_fork);
-        raw.set("edition", 2026.into()).unwrap();
-        assert!(raw.finish().unwrap_err().message().contains("2027"));
+        raw.set("url", "hstream://a".into()).unwrap();
+        raw.set("edition", 2028.into()).unwrap();
+        raw.finish().unwrap();
+        raw.set("edition", 2027.into()).unwrap();
+        assert_eq!(raw.finish().unwrap_err().message(), edition::check("2027").unwrap_err());
+    }
+
+    #[test]
+    fn the_list_of_options_omits_the_one_without_effect() {
+        let error = RawSettings::default().set("native", true.into()).unwrap_err();
+        assert!(
+            error.message().starts_with("unknown option; the options are url, lazy_connect, "),
+            "{error}"
+        );
     }
 
     #[test]
     fn inconsistent_settings_are_refused() {
-        let cases: [(&[(&str, &str)], &str); 8] = [
+        let cases: [(&[(&str, &str)], &str); 5] = [
             (&[], "missing"),
             (&[("url", "hstream://a"), ("url", "hstreams://b")], "some do not"),
             (&[("url", "hstream://a"), ("tls_ca_pem", "-----BEGIN X")], "hstreams://"),
             (&[("url", "hstream://a"), ("username", "u")], "password"),
-            (&[("url", "hstream://a"), ("tls", "true")], "hstreams://"),
-            (&[("url", "hstreams://a"), ("tls", "false")], "hstream://"),
-            (&[("hosts", "a:x")], "not a port"),
-            (&[("hosts", "a"), ("tls_ca_path", "/nowhere")], "or set tls"),
+            (&[("url", "hstream://a:x")], "not a port"),
         ];
         for (options, reason) in cases {
             let mut settings = RawSettings::default();
@@ -423,21 +351,14 @@ mod tests {
     }
 
     #[test]
-    fn hosts_need_no_scheme_and_follow_the_urls() {
+    fn several_urls_give_each_address_once() {
         let mut settings = RawSettings::default();
-        settings
-            .set("hosts", vec!["a".to_owned(), "[::1]:7000".to_owned(), "b:6570".to_owned()].into())
-            .unwrap();
         settings.set("url", "hstreams://b,c".into()).unwrap();
+        settings.set("url", "hstreams://a,[::1]:7000,b:6570".into()).unwrap();
         let (addresses, tls) = settings.addresses().unwrap();
         let shown: Vec<_> = addresses.iter().map(ToString::to_string).collect();
         assert_eq!(shown, ["b:6570", "c:6570", "a:6570", "[::1]:7000"]);
         assert!(tls);
-        let mut settings = RawSettings::default();
-        settings.set("hosts", "a".into()).unwrap();
-        assert!(!settings.addresses().unwrap().1);
-        settings.set("tls", true.into()).unwrap();
-        assert!(settings.addresses().unwrap().1);
     }
 
     #[test]

@@ -72,7 +72,7 @@ impl Client {
     /// Creates a stream.
     ///
     /// # Errors
-    /// As [`create_stream`](crate::Client::create_stream).
+    /// `AlreadyExists`, and the errors of [`create_stream`](crate::Client::create_stream).
     pub async fn create_stream(&self, stream: Stream) -> Result<Stream> {
         let options = stream.options();
         self.inner.create_stream(&stream.stream_name, options).await.map(Stream::from)
@@ -111,7 +111,7 @@ impl Client {
     /// Creates a subscription.
     ///
     /// # Errors
-    /// `InvalidArgument` if a number is negative, and the errors of
+    /// `AlreadyExists`, `InvalidArgument` if a number is negative, and the errors of
     /// [`create_subscription`](crate::Client::create_subscription).
     pub async fn create_subscription(&self, subscription: Subscription) -> Result<Subscription> {
         let options = subscription.options()?;
@@ -178,6 +178,7 @@ impl Client {
         self.check(&channel_provider_settings, "build producer")?;
         let mut builder = self
             .inner
+            .failing_fast()
             .producer(&stream_name)
             .compression(compression_type.into())
             .batch_max_records(flush_settings.max_records())
@@ -233,6 +234,7 @@ impl Client {
         self.check(&channel_provider_settings, "open reader")?;
         let reader = self
             .inner
+            .failing_fast()
             .polled_reader(&stream_name, shard_id)
             .reader_id(reader_id)
             .from(Offset::from(shard_offset))

@@ -48,8 +48,10 @@ pub struct Stream {
 
 impl Stream {
     pub(super) fn options(&self) -> StreamOptions {
-        let options =
-            StreamOptions::new().backlog_duration_secs(self.backlog_duration).shard_count(self.shard_count);
+        let options = StreamOptions::new()
+            .if_not_exists(false)
+            .backlog_duration_secs(self.backlog_duration)
+            .shard_count(self.shard_count);
         match self.replication_factor {
             // The upstream API cannot express "unset", so 1 lets the server decide.
             1 => options,
@@ -109,6 +111,7 @@ impl Subscription {
             })
         };
         Ok(SubscriptionOptions::new()
+            .if_not_exists(false)
             .ack_timeout_secs(number("ack_timeout_seconds", self.ack_timeout_seconds)?)
             .max_unacked_records(number("max_unacked_records", self.max_unacked_records)?)
             .offset(match self.offset {

@@ -7,7 +7,6 @@ use crate::client::Client;
 use crate::cluster::BoundCall;
 use crate::error::Result;
 use crate::options::OptionValue;
-use hstreamdb_proto::edition::Scope;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -55,13 +54,7 @@ impl Client {
 
 impl ConsumerBuilder {
     fn new(client: Client, subscription: &str) -> Self {
-        let of_client = client.cluster.settings();
-        let handler_defaults = of_client.defaults(Scope::Handler).collect();
-        let mut settings = Settings { tracing: of_client.tracing, handler_defaults, ..Settings::default() };
-        for (name, value) in of_client.defaults(Scope::Consumer) {
-            let applied = settings.set(name, value.into());
-            debug_assert!(applied.is_ok(), "{applied:?}");
-        }
+        let settings = Settings { tracing: client.cluster.settings().tracing, ..Settings::default() };
         ConsumerBuilder { client, subscription: subscription.to_owned(), settings }
     }
 
@@ -179,8 +172,9 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets the time after which the server gives the unstarted records of this consumer to others, if it hears nothing
-    /// from it. From 1 s to 10 min; default: 5 s. Raise it if the application blocks the client's runtime for longer.
+    /// Sets the time after which the server gives the records of this consumer to others, if it hears nothing from it.
+    /// The consumer signals its handlers by then. From 1 s to 10 min; default: 5 s. Raise it if the application blocks
+    /// the client's runtime for longer.
     ///
     /// Zero asks for no lease. Those records then wait for the ack timeout, and a strict order does not survive a lost
     /// session.
@@ -189,17 +183,8 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Sets whether the end of the [lease](Self::lease) also moves the started records to other consumers, and signals
-    /// their handlers. Otherwise they wait for the ack timeout, except on a job queue. Default: true with an edition.
-    ///
-    /// With a server before 0.9, [`start`](Self::start) then fails with `Unimplemented`.
-    pub fn redeliver_on_lease_end(mut self, redelivers: bool) -> Self {
-        self.settings.redeliver_on_lease_end = redelivers;
-        self
-    }
-
     /// Sets the delay of a nack that names none, if the subscription has no back-off. It doubles with each delivery of
-    /// the record, up to a minute. Default: 1 s with an edition, otherwise zero.
+    /// the record, up to a minute. Default: 1 s.
     pub fn nack_backoff(mut self, first: Duration) -> Self {
         self.settings.nack_backoff = first;
         self
@@ -210,12 +195,6 @@ impl ConsumerBuilder {
     /// [`RunOptions::max_ack_extension`](crate::RunOptions::max_ack_extension).
     pub fn auto_extend(mut self, limit: Duration) -> Self {
         self.settings.auto_extend = Some(limit.min(MAX_WAIT));
-        self
-    }
-
-    /// Sets whether the spans of handlers are named after the subscription instead of the stream. Default: false.
-    pub fn subscription_span_names(mut self, is_on: bool) -> Self {
-        self.settings.subscription_span_names = is_on;
         self
     }
 

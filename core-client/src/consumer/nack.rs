@@ -20,7 +20,7 @@ impl Consumer {
     /// The first outcome of a delivery stands. Records that are already acknowledged, nacked or rejected are
     /// skipped, and neither a later [`ack`](Self::ack) nor the return of a handler acknowledges nacked records.
     ///
-    /// A server without the capability `work-queues` redelivers the records after the ack timeout.
+    /// An upstream server redelivers the records after the ack timeout.
     ///
     /// ```no_run
     /// # async fn example(consumer: hstreamdb::Consumer) -> hstreamdb::Result<()> {
@@ -52,8 +52,8 @@ impl Consumer {
     /// As with [`nack`](Self::nack), the first outcome of a delivery stands.
     ///
     /// # Errors
-    /// `FailedPrecondition` if the subscription has no dead-letter stream, or the server lacks the capability
-    /// `work-queues`. `Closed` and `Overloaded` as for [`nack`](Self::nack).
+    /// `FailedPrecondition` if the subscription has no dead-letter stream, or on an upstream server. `Closed` and
+    /// `Overloaded` as for [`nack`](Self::nack).
     pub fn reject(&self, ids: &[RecordId], reason: &str) -> Result<()> {
         self.0.shared.reject(ids, None, reason)
     }
@@ -73,8 +73,7 @@ impl Consumer {
     /// Handlers do not need this. [`auto_extend`](super::ConsumerBuilder::auto_extend) does it for all pulled records.
     ///
     /// # Errors
-    /// `FailedPrecondition` if the server lacks the capability `work-queues`. `Closed` and `Overloaded` as for
-    /// [`nack`](Self::nack).
+    /// `FailedPrecondition` on an upstream server. `Closed` and `Overloaded` as for [`nack`](Self::nack).
     pub fn extend(&self, ids: &[RecordId]) -> Result<()> {
         self.0.shared.extend(ids, None)
     }
@@ -102,9 +101,7 @@ impl ConsumerShared {
     ) -> Result<()> {
         let delay_ms = self.delay_ms("postpone", delay)?;
         if self.with(|deliveries| deliveries.terms()).is_some_and(|terms| !terms.kind.can_postpone()) {
-            let problem = advice(
-                "the server lacks the capability session-leases, or {lease_ms} is 0; use nack instead",
-            );
+            let problem = advice("the server is an upstream one, or {lease_ms} is 0; use nack instead");
             return Err(self.error(ErrorKind::FailedPrecondition, "postpone").with_message(problem));
         }
         self.release("postpone", Release::Postpone { delay_ms }, ids, delivery)
@@ -113,8 +110,7 @@ impl ConsumerShared {
     /// See [`Consumer::extend`].
     pub(super) fn extend(&self, ids: &[RecordId], delivery: Option<DeliveryId>) -> Result<()> {
         if self.with(|deliveries| deliveries.terms()).is_some_and(|terms| !terms.kind.extends_deadlines()) {
-            let problem =
-                "the server lacks the capability work-queues; upgrade it, or use a longer ack timeout";
+            let problem = "an upstream server cannot extend deadlines; use a longer ack timeout";
             return Err(self.error(ErrorKind::FailedPrecondition, "extend").with_message(problem));
         }
         let extended = self.with(|deliveries| deliveries.extend(ids, delivery, Instant::now()));
@@ -149,7 +145,7 @@ impl ConsumerShared {
             Some(terms) if terms.kind.reports_failures() => {
                 "the subscription has no dead-letter stream; create it with one, or use nack or ack"
             }
-            Some(_) => "the server lacks the capability work-queues; upgrade it, or use nack or ack",
+            Some(_) => "an upstream server has no dead-letter streams; use nack or ack",
         };
         Err(self.error(ErrorKind::FailedPrecondition, "reject").with_message(problem))
     }

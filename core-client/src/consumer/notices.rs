@@ -47,10 +47,6 @@ impl ConsumerShared {
                 format!("record {id} keeps failing: this is delivery {deliveries}, and there is no limit"),
                 "[fix the cause, or set {max_deliveries} and {dead_letter_stream} on the subscription]",
             ),
-            Notice::NoLeaseRule => (
-                advice("the subscription has moved to a node that lacks {redeliver_on_lease_end}"),
-                "until it is upgraded, the started records of a lost consumer wait for the ack timeout",
-            ),
         };
         // A program that lacks the remedy, as the command line does, gets no warning.
         let remedy = advice(remedy);

@@ -1,16 +1,15 @@
 //! One `StreamingFetch` session of a consumer: receives batches and sends acknowledgements.
 
 use super::assembler::{Assembler, Content};
-use super::deliveries::{Identity, Message, Notice, SessionTerms};
+use super::deliveries::{Identity, Message, SessionTerms};
 use super::event::{ConsumerEvent, ConsumerState};
 use super::idle_probe::{IdleProbe, ProbeKind, sleep_until};
 use super::incarnation_check::IncarnationCheck;
 use super::owner::{Owner, ProbeResponse};
 use super::shared::{ConsumerShared, Control, Deadlines};
-use crate::cluster::{Capabilities, Cluster, NodeAddress, ProbeAction, SessionOutageGuard};
+use crate::cluster::{Cluster, NodeAddress, ProbeAction, SessionOutageGuard, announces_extensions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{DecodeWatch, ReceivedBatch};
-use crate::spelling::advice;
 use futures::future::BoxFuture;
 use hstreamdb_proto::api::{
     GetSubscriptionResponse, ReceivedRecord, StreamingFetchRequest, StreamingFetchResponse,
@@ -196,9 +195,7 @@ impl Session {
                 () = sleep_until(send_at), if !send_now => {}
                 () = shared.wake_session.notified(), if !send_now || !room => {}
                 arrival = self.incoming.next(), if room => match arrival {
-                    Ok(Arrival::Opened(keys)) => if let Err(error) = self.opened(&keys) {
-                        return End::Lost(error);
-                    },
+                    Ok(Arrival::Opened(keys)) => self.opened(&keys),
                     Ok(Arrival::Message(message)) => if let Err(error) = self.receive(message, |_| {}) {
                         return End::Lost(error);
                     },
@@ -278,7 +275,7 @@ impl Session {
         None
     }
 
-    fn opened(&mut self, keys: &MetadataMap) -> Result<()> {
+    fn opened(&mut self, keys: &MetadataMap) {
         self.idle_probe.on_activity(Instant::now());
         self.cluster.metrics().consumer_sessions.change(1);
         self.attached = Some(Attached(self.cluster.clone()));
@@ -286,7 +283,6 @@ impl Session {
         let incarnation = Identity::incarnation_in(keys);
         self.shared.note_identity(Identity { created: None, incarnation });
         self.note_terms(keys);
-        self.check_lease_rule()?;
         if incarnation.is_some() {
             self.incarnation_check = IncarnationCheck::none();
         }
@@ -295,46 +291,24 @@ impl Session {
             name: self.shared.name(),
             node: self.served_by(keys).to_string(),
         });
-        Ok(())
-    }
-
-    /// Fails a new consumer if the owner lacks `redeliver_on_lease_end`. A running one must outlast an upgrade.
-    fn check_lease_rule(&self) -> Result<()> {
-        let Session { shared, terms, .. } = self;
-        let is_wanted = shared.settings.redeliver_on_lease_end && !shared.settings.lease.is_zero();
-        if !is_wanted || terms.takes_options || terms.is_job_queue {
-            return Ok(());
-        }
-        if *shared.state.borrow() != ConsumerState::Connecting {
-            shared.with(|deliveries| deliveries.notice_once(Notice::NoLeaseRule));
-            return Ok(());
-        }
-        let text = advice(
-            "the subscription's node lacks {redeliver_on_lease_end}; upgrade it to 0.9, or set that option to false",
-        );
-        Err(shared
-            .error(ErrorKind::Unimplemented, "start consumer")
-            .with_node(&self.owner.address)
-            .with_message(text))
     }
 
     fn note_terms(&mut self, keys: &MetadataMap) {
-        let able = Capabilities::from_metadata(keys).unwrap_or_default();
+        let has_extensions = announces_extensions(keys);
         let text = |key| keys.get(key).and_then(|value| value.to_str().ok()).unwrap_or_default();
         let reports = text(metadata::DELIVERY_REPORTS).parse().unwrap_or(0);
         let lease_ms = text(metadata::LEASE_MS).parse().ok().filter(|ms| LEASE_MS.contains(ms));
         let kind = SessionKind::new(reports, lease_ms.map(Duration::from_millis));
-        self.confirms = able.ack_confirmation;
+        self.confirms = has_extensions;
         self.terms = SessionTerms {
             kind,
             has_dead_letter_stream: kind.reports_failures() && text(metadata::HAS_DEAD_LETTER_STREAM) == "1",
             has_short_ids: text(metadata::ID_RUNS) == "1",
-            counts_batches: able.batch_credit,
+            counts_batches: has_extensions,
             has_strict_order: text(metadata::STRICT_ORDER) == "true",
             has_backoff: keys.contains_key(metadata::BACKOFF_BASE_MS),
             is_shared: text(metadata::SHARED) == "true",
             is_job_queue: text(metadata::JOB_QUEUE) == "true",
-            takes_options: text(metadata::SESSION_OPTIONS) == "true",
             is_continued: text(metadata::SESSION_CONTINUED) == "true",
             sets_message_size: self.assembler.is_usable(),
         };

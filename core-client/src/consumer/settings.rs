@@ -33,16 +33,12 @@ pub(super) struct Settings {
     pub probe_interval: Duration,
     /// The duration of the lease to ask for; zero asks for none.
     pub lease: Duration,
-    pub redeliver_on_lease_end: bool,
     /// The first delay of a nack if the subscription has no back-off.
     pub nack_backoff: Duration,
-    /// The values of the handler options that a run does not set.
-    pub handler_defaults: Vec<(&'static str, &'static str)>,
     /// How long the ack deadline of pulled records is extended. The default depends on the subscription.
     pub auto_extend: Option<Duration>,
     /// Whether the application reports when each pulled record begins.
     pub is_queued: bool,
-    pub subscription_span_names: bool,
     pub listener: Option<EventListener>,
     pub tracing: Tracing,
 }
@@ -61,12 +57,9 @@ impl Default for Settings {
             reconnect_timeout: Duration::ZERO,
             probe_interval: Duration::from_secs(15),
             lease: Duration::from_secs(5),
-            redeliver_on_lease_end: false,
-            nack_backoff: Duration::ZERO,
-            handler_defaults: Vec::new(),
+            nack_backoff: Duration::from_secs(1),
             auto_extend: None,
             is_queued: false,
-            subscription_span_names: false,
             listener: None,
             tracing: Tracing::default(),
         }
@@ -101,10 +94,8 @@ impl Settings {
             "reconnect_timeout_ms" => self.reconnect_timeout = setting.millis()?,
             "probe_interval_ms" => self.probe_interval = setting.millis()?,
             "lease_ms" => self.lease = setting.millis()?,
-            "redeliver_on_lease_end" => self.redeliver_on_lease_end = setting.bool()?,
             "nack_backoff_ms" => self.nack_backoff = setting.millis()?,
             "auto_extend_ms" => self.auto_extend = Some(setting.millis()?),
-            "subscription_span_names" => self.subscription_span_names = setting.bool()?,
             _ => self.batch_limits.set(setting)?,
         }
         Ok(())

@@ -216,11 +216,8 @@ impl ConsumerShared {
 
     /// Returns the name of a handler's span.
     pub fn span_name(&self) -> String {
-        let subject = match self.settings.subscription_span_names {
-            true => Some(Arc::clone(&self.subscription)),
-            false => self.stream.lock().clone(),
-        };
-        subject.map_or_else(|| "process".to_owned(), |subject| format!("process {subject}"))
+        let stream = self.stream.lock().clone();
+        stream.map_or_else(|| "process".to_owned(), |stream| format!("process {stream}"))
     }
 
     pub fn set_state(&self, state: ConsumerState) {

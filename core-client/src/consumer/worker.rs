@@ -8,7 +8,6 @@ use super::incarnation_check::IncarnationCheck;
 use super::name;
 use super::owner::{Owner, ProbeResponse};
 use super::session::{End, Incoming, Session, note_subscription, request_of};
-use super::settings::Settings;
 use super::shared::{ConsumerShared, Control};
 use super::store_check;
 use crate::cluster::{AdmissionKind, Cluster, NodeAddress, SessionOutageGuard, unresponsive_error};
@@ -33,8 +32,6 @@ const MAX_QUEUED_REQUESTS: usize = 4;
 const MAX_NAME_CONFLICTS: u32 = 3;
 /// The smallest HTTP/2 flow-control window for a server with batch credit, in bytes.
 const MIN_WINDOW: usize = 65_535;
-/// Minimum window, and window size per prefetched batch, for servers without batch credit.
-const WINDOW_PER_BATCH: usize = 16 << 10;
 /// Maximum delay between lookups while the named owner is stale or unresponsive. The cluster will soon name
 /// another.
 const MAX_OWNER_LOOKUP_DELAY: Duration = Duration::from_secs(1);
@@ -216,12 +213,7 @@ impl Worker {
             .admission_permit(&node, AdmissionKind::Session)
             .await
             .inspect_err(|_| self.passed_over = true)?;
-        let able = self.cluster.likely_capabilities(&node);
-        let window = window(
-            &shared.settings,
-            able.is_none_or(|able| able.batch_credit),
-            self.cluster.receive_window(),
-        );
+        let window = shared.settings.prefetch_bytes.clamp(MIN_WINDOW, self.cluster.receive_window());
         let node_client = self.cluster.dedicated_with_window(&node, u32::try_from(window).ok()).await?;
         let owner = Owner {
             cluster: self.cluster.clone(),
@@ -326,16 +318,6 @@ impl Worker {
         }
         false
     }
-}
-
-/// Returns the HTTP/2 window in bytes, up to `most`. For a server without batch credit, a smaller window limits the
-/// number of small batches, at the cost of more round trips for large ones.
-fn window(settings: &Settings, counts_batches: bool, most: usize) -> usize {
-    if counts_batches {
-        return settings.prefetch_bytes.clamp(MIN_WINDOW, most);
-    }
-    let batches = settings.min_prefetch_batches().saturating_mul(WINDOW_PER_BATCH);
-    settings.prefetch_bytes.max(MIN_WINDOW).min(batches).clamp(WINDOW_PER_BATCH, most)
 }
 
 /// Resolves when no session is needed any more: a stop has nothing left to send, or has timed out.
@@ -447,24 +429,6 @@ mod tests {
         let message =
             body.map_or("log not found".into(), |(error, class)| ErrorBody::new(error, class, "").to_json());
         is_final(&Error::from_status("consume", &Status::new(code, message)))
-    }
-
-    #[test]
-    fn window_limits_prefetch_when_the_server_ignores_credit() {
-        let with = |prefetch_batches, prefetch_bytes| Settings {
-            prefetch_batches: Some(prefetch_batches),
-            prefetch_bytes,
-            ..Settings::default()
-        };
-        assert_eq!(window(&with(1, 4 << 20), true, 12 << 20), 4 << 20);
-        let window = |settings, counts_batches| window(&settings, counts_batches, 2 << 20);
-        assert_eq!(window(Settings::default(), true), 2 << 20);
-        assert_eq!(window(with(1, 16 << 20), true), 2 << 20);
-        assert_eq!(window(with(100, 1), true), 65_535);
-        assert_eq!(window(with(1, 16 << 20), false), 16 << 10);
-        assert_eq!(window(with(8, 16 << 20), false), 128 << 10);
-        assert_eq!(window(with(8, 1), false), 65_535);
-        assert_eq!(window(with(1000, 16 << 20), false), 2 << 20);
     }
 
     #[test]

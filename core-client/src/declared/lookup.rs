@@ -54,7 +54,7 @@ pub struct FitOptions {
 impl FitOptions {
     /// The defaults of a producer.
     pub(crate) const PRODUCER: Self =
-        FitOptions { converts: false, on_misfit: OnMisfit::Warn, is_strict: false };
+        FitOptions { converts: false, on_misfit: OnMisfit::Refuse, is_strict: false };
 
     /// Applies the arguments of a file or a frame to the options of its producer. Converting implies refusing.
     pub(crate) fn for_input(self, converts: bool, on_misfit: Option<OnMisfit>) -> Self {
@@ -122,7 +122,7 @@ impl TargetLookup {
 
     /// Returns the current declaration within [`MAX_WAIT`], for a writer with an open producer.
     pub(super) async fn find_soon(&self) -> Result<Option<Arc<Target>>> {
-        if !self.cluster.has_seen(|node| node.select) {
+        if !self.cluster.has_seen_extensions() {
             return Ok(None);
         }
         let found = timeout(MAX_WAIT, self.current_if_declared()).await;

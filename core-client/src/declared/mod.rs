@@ -73,11 +73,11 @@ async fn describe(cluster: &Cluster, stmt_text: String) -> Result<Json> {
 /// Returns null if the server gives no description.
 async fn description(cluster: &Cluster, rows: impl Future<Output = Result<Vec<Row>>>) -> Result<Json> {
     use ErrorKind::{InvalidArgument, NotFound, PermissionDenied, Unimplemented};
-    if !cluster.any_node_has(|capabilities| capabilities.select).await? {
+    if !cluster.has_extensions().await? {
         return Ok(Json::Null);
     }
     let rows = match rows.await {
-        // The node lacks the statement, or the read or the append itself reports the problem.
+        // The node has no SQL, or the read or the append itself reports the problem.
         Err(error)
             if matches!(error.kind(), InvalidArgument | Unimplemented | NotFound | PermissionDenied) =>
         {

@@ -14,7 +14,7 @@ pub(super) fn advice(error: &Inner, detail: &str) -> Option<String> {
         (ErrorKind::Unauthenticated, _) => Some("check {auth_token}[, or {username} and {password}]"),
         (ErrorKind::PermissionDenied, _) => Some("use credentials that allow it"),
         (ErrorKind::Unimplemented, _) => Some("use a server that offers it"),
-        // The reader is a query. Only earlier releases do not name the statement that ends it.
+        // The reader is a query. The server usually names the statement that ends it.
         (_, Some(ErrorCode::StreamFoundSubscription)) if detail.contains(" reads it") => {
             (!detail.contains("; ")).then_some("terminate and drop the query first")
         }

@@ -111,8 +111,8 @@ kinds! {
         Cancelled = 13, "cancelled", "cancelled", "The caller cancelled the call.";
         /// Bytes could not be decoded or encoded.
         Codec = 14, "codec", "cannot decode or encode", "Bytes could not be decoded or encoded.";
-        /// The server does not support the call, or was built without it. An upstream server or an earlier release
-        /// can also lack one of its options.
+        /// The server does not support the call, or was built without it. An upstream server can also lack
+        /// one of its options.
         Unimplemented = 15, "unimplemented", "not offered by the server", "The server does not support the call.";
         /// The server failed or sent an invalid response.
         Internal = 16, "internal", "internal error", "The server failed or sent an invalid response.";

@@ -240,7 +240,7 @@ impl Error {
     }
 
     /// PostgreSQL's code for the kind of error that the server has reported, such as `23505` for a duplicate key.
-    /// Servers before 0.9 report none.
+    /// Upstream servers report none.
     pub fn sqlstate(&self) -> Option<&str> {
         self.0.sqlstate.as_deref()
     }

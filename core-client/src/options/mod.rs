@@ -51,8 +51,6 @@ pub enum OptionKind {
     Choice(&'static [&'static str]),
     /// A map of strings to strings.
     TextMap,
-    /// A list of strings, or a single string.
-    TextList,
 }
 
 /// The description of one option.
@@ -70,6 +68,13 @@ pub struct OptionSpec {
     pub default: &'static str,
     /// Documentation, shared by all languages.
     pub doc: &'static str,
+}
+
+impl OptionSpec {
+    /// Whether messages and reference pages name the option. One that has no effect is only accepted.
+    pub fn is_listed(&self) -> bool {
+        self.name != "edition"
+    }
 }
 
 /// The value of an option that is set by name, for example from a binding or a configuration file.
@@ -166,21 +171,14 @@ const fn spec(
     OptionSpec { scope, name, kind, unit, default, doc }
 }
 
-use OptionKind::{Bool, Bytes as BytesKind, Choice, Text, TextList, TextMap};
+use OptionKind::{Bool, Bytes as BytesKind, Choice, Text, TextMap};
 use OptionScope::{Client, Consumer, Handler, Producer, Reader, Stream, Subscription};
 
 #[rustfmt::skip]
 static TABLE: &[OptionSpec] = &[
     spec(Client, "url", Text, "", "", "URL of the cluster: hstream://host:6570,host2, or hstreams:// for TLS. http:// and https:// are also accepted. One reachable node is enough, and the client remembers all addresses."),
-    spec(Client, "urls", TextList, "", "", "More URLs, in addition to url."),
-    spec(Client, "hosts", TextList, "", "", "Hosts without a scheme, such as host, host:6570 or [::1]:6570, in addition to url and urls."),
-    spec(Client, "edition", integer(0, 9999), "", "", "Year of a set of better defaults: 2028, or the earlier 2027. Options that you set take precedence. Default: none."),
+    spec(Client, "edition", integer(0, 9999), "", "", "Accepts 2028, and has no effect."),
     spec(Client, "lazy_connect", Bool, "", "false", "Return the client without contacting a server. Its first call connects, and waits for a server until the total timeout."),
-    spec(Client, "native", Bool, "", "false", "Return times, decimals, bytes and large integers in records and SQL rows as the language's own values, unless a call says otherwise. Appends store such values with type labels, which programs without this option then see. In Rust, the type that you read into decides."),
-    spec(Client, "reconnect_after_fork", Bool, "", "false", "Python: in a forked process, the client opens connections of its own. Inherited producers, consumers and readers stay closed."),
-    spec(Client, "retry_first_append", Bool, "", "false", "While no server is available, the client's first append to a stream retries for two minutes, as later ones do. false: it fails after retry_max_attempts, unless it has a delivery timeout."),
-    spec(Client, "retry_open", Bool, "", "false", "While no server is available, opening a producer retries for its delivery timeout, and opening a reader for max_outage_ms. false: both fail after retry_max_attempts."),
-    spec(Client, "tls", Bool, "", "", "Use TLS when only hosts are given. For url and urls, the scheme decides."),
     spec(Client, "tls_ca_pem", BytesKind, "", "", "CA certificates (PEM) that the client trusts. Default: the system's root certificates."),
     spec(Client, "tls_cert_pem", BytesKind, "", "", "Client certificate chain (PEM) for mutual TLS. Requires tls_key_pem."),
     spec(Client, "tls_key_pem", BytesKind, "", "", "Client private key (PEM) for mutual TLS. Requires tls_cert_pem."),
@@ -193,7 +191,6 @@ static TABLE: &[OptionSpec] = &[
     spec(Client, "username", Text, "", "", "User name for basic authentication. Requires password."),
     spec(Client, "password", Text, "", "", "Password for basic authentication. Requires username."),
     spec(Client, "metadata", TextMap, "", "", "gRPC metadata (headers) sent with every call. Names are in lower case."),
-    spec(Client, "user_agent_lang", Text, "", "rust", "Language in the user agent `hstreamdb-<lang>/<version>`. Bindings set it."),
     spec(Client, "host_mapping", TextMap, "", "", "Maps the addresses that the cluster advertises to the addresses to connect to, for NAT and containers. Keys and values are host:port, or just a host."),
     spec(Client, "request_timeout_ms", integer(1, MAX_MS), "milliseconds", "5000", "Timeout of one attempt of a call. A SQL statement that only reads gets at least 25 s, because the server may wait for a view."),
     spec(Client, "statement_timeout_ms", integer(0, MAX_MS), "milliseconds", "0", "How long a SQL statement other than a read or a plain INSERT can take while its node responds. 0: the request and total timeouts apply."),
@@ -211,15 +208,15 @@ static TABLE: &[OptionSpec] = &[
     spec(Client, "http2_keepalive_ms", integer(0, MAX_MS), "milliseconds", "0", "Interval between HTTP/2 pings, which are sent even when no call is open. 0: no pings; TCP detects dead peers. Upstream servers close connections that ping more often than every 300000 ms during a call, or every 7200000 ms without one."),
 
     spec(Stream, "replication_factor", integer(1, MAX_U32), "", "", "Number of replicas of each record. Default: the server decides; upstream servers keep one."),
-    spec(Stream, "backlog_duration_secs", integer(0, MAX_U32), "seconds", "86400", "Retention time: how long the server keeps records. 0: no limit."),
+    spec(Stream, "backlog_duration_secs", integer(0, MAX_U32), "seconds", "0", "Retention time: how long the server keeps records. 0: no limit."),
     spec(Stream, "shard_count", integer(1, MAX_U32), "", "1", "Number of shards. Each shard stores the records of one range of key hashes."),
     spec(Stream, "retention_bytes", integer(0, (1 << 53) - 1), "bytes", "0", "Size of the whole stream above which its oldest records are deleted. 0: no limit. Requires server support."),
-    spec(Stream, "if_not_exists", Bool, "", "false", "Succeed if the stream exists, and leave it unchanged. If a given shard_count differs, the call fails. If another given option differs, the client logs a warning."),
+    spec(Stream, "if_not_exists", Bool, "", "true", "Succeed if the stream exists, and leave it unchanged. If a given shard_count differs, the call fails. If another given option differs, the client logs a warning."),
     spec(Stream, "idempotency_window_secs", integer(1, 604_800), "seconds", "", "Time for which the stream remembers an idempotency key; at most the retention time. Default: 120. Requires server support."),
 
     spec(Subscription, "ack_timeout_secs", integer(1, MAX_I32), "seconds", "600", "If a delivered record is not acknowledged within this time, the server redelivers it."),
     spec(Subscription, "max_unacked_records", integer(0, MAX_I32), "records", "10000", "Maximum number of delivered, unacknowledged records across all consumers. The server splits larger batches. 0: nothing is delivered."),
-    spec(Subscription, "offset", Choice(&["earliest", "latest"]), "", "latest", "Start position of a new subscription. earliest: the oldest record of the stream; latest: the next record that is appended."),
+    spec(Subscription, "offset", Choice(&["earliest", "latest"]), "", "earliest", "Start position of a new subscription. earliest: the oldest record of the stream; latest: the next record that is appended."),
     spec(Subscription, "redeliver_on_disconnect", Bool, "", "false", "When a consumer leaves or loses its connection, redeliver its unacknowledged records to other consumers immediately instead of after the ack timeout. Requires server support."),
     spec(Subscription, "max_deliveries", integer(0, MAX_U32), "deliveries", "0", "After this many deliveries without an acknowledgement, the server moves a record to dead_letter_stream, which must be set. 0: no limit. Requires server support."),
     spec(Subscription, "dead_letter_stream", Text, "", "", "Stream for records that are rejected or have reached max_deliveries. It must exist."),
@@ -228,7 +225,7 @@ static TABLE: &[OptionSpec] = &[
     spec(Subscription, "strict_order", Bool, "", "false", "Deliver a record only when all earlier records of its key are acknowledged or dead-lettered, so that no record overtakes a failed one. Records without a key share one key. Requires server support."),
     spec(Subscription, "shared", Bool, "", "false", "Let all consumers share every shard, instead of assigning each shard to one consumer. Records then run in no order, or with strict_order in order per key. Requires server support."),
     spec(Subscription, "hold_records", Bool, "", "false", "Keep the stream's records until the subscription has acknowledged them, beyond the retention time and the size limit. A trim of held records needs force. Requires server support, and the right to manage the stream."),
-    spec(Subscription, "if_not_exists", Bool, "", "false", "Succeed if the subscription exists, and leave it unchanged. If its stream, or a given strict_order or shared, differs, the call fails. If another given option differs, the client logs a warning."),
+    spec(Subscription, "if_not_exists", Bool, "", "true", "Succeed if the subscription exists, and leave it unchanged. If its stream, or a given strict_order or shared, differs, the call fails. If another given option differs, the client logs a warning."),
 
     spec(Producer, "batch_max_records", integer(1, MAX_I32), "records", "5000", "Maximum number of records in a batch. The producer sends a batch when it is full."),
     spec(Producer, "batch_max_bytes", integer(1, MAX_I32), "bytes", "524288", "Maximum encoded size of a batch. The producer sends a batch when it is full. By default, servers reject batches above 1 MiB. Unless the option is set, batches are smaller on a slow link."),
@@ -242,9 +239,8 @@ static TABLE: &[OptionSpec] = &[
     spec(Producer, "max_inflight_per_shard", integer(1, 64), "batches", "5", "Maximum number of in-flight batches per shard. The client uses 1 if the server cannot keep batches in order. Unless the option is set, a long link gets as many full batches as it needs."),
     spec(Producer, "delivery_timeout_ms", integer(1, MAX_MS), "milliseconds", "120000", "Maximum time from an append to its result, including retries. Unless the option is set, the wait behind earlier batches that pass a slow link does not count."),
     spec(Producer, "name", Text, "", "", "Makes this a named producer, which skips the records that an earlier instance with this name has stored in the stream. Each record then needs an increasing sequence number. 1 to 128 bytes, no control characters."),
-    spec(Producer, "on_misfit", Choice(&["warn", "refuse", "ignore"]), "", "warn", "Action for a structured record with a value that does not fit its declared column. warn: store it, and log the first; refuse: fail its append; ignore: do not check. Fields without a column always pass."),
+    spec(Producer, "on_misfit", Choice(&["warn", "refuse", "ignore"]), "", "refuse", "Action for a structured record with a value that does not fit its declared column. warn: store it, and log the first; refuse: fail its append; ignore: do not check. Fields without a column always pass."),
     spec(Producer, "convert", Bool, "", "false", "Convert the values of structured records to the types of their declared columns."),
-    spec(Producer, "flush_at_exit", Bool, "", "false", "Python: the interpreter's exit waits up to 5 s for the records of a producer that was not closed."),
     spec(Producer, "allow_duplicates", Bool, "", "false", "Retry a batch that may already be stored, even if the server cannot deduplicate batches. Records can then be stored twice."),
     spec(Producer, "request_timeout_ms", integer(1, MAX_MS), "milliseconds", "", "Timeout of one attempt to send a batch. Default: the client's setting."),
     spec(Producer, "retry_max_attempts", integer(1, 1000), "", "", "Attempts per batch, including the first. 1: no retries. Default: no limit within delivery_timeout_ms, except that the client's setting applies to errors that the server reports."),
@@ -263,35 +259,30 @@ static TABLE: &[OptionSpec] = &[
     spec(Consumer, "reconnect_max_attempts", integer(0, MAX_I32), "", "0", "After this many consecutive failed sessions, the consumer stops with the last error. 0: no limit."),
     spec(Consumer, "reconnect_timeout_ms", integer(0, MAX_MS), "milliseconds", "0", "After this long without a working session, the consumer stops with the last error. 0: no limit."),
     spec(Consumer, "probe_interval_ms", integer(0, MAX_MS), "milliseconds", "15000", "If the server sends nothing for this long, the consumer checks that its session still exists. 0: never."),
-    spec(Consumer, "lease_ms", integer(0, 600_000), "milliseconds", "5000", "Time after which the server gives the unstarted records of a silent consumer to others. At most 600000; the server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support."),
-    spec(Consumer, "redeliver_on_lease_end", Bool, "", "false", "When the lease of this consumer ends, signal its handlers and give its started records to other consumers, instead of after the ack timeout. A job queue always does so. It has no effect without a lease. Requires server support."),
-    spec(Consumer, "nack_backoff_ms", integer(0, 60_000), "milliseconds", "0", "Delay of a nack that names none, if the subscription has no back-off. It doubles with each delivery of the record, up to a minute. 0: the record returns at once."),
+    spec(Consumer, "lease_ms", integer(0, 600_000), "milliseconds", "5000", "Time after which the server gives the records of a silent consumer to others. The consumer signals its handlers by then. At most 600000; the server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support."),
+    spec(Consumer, "nack_backoff_ms", integer(0, 60_000), "milliseconds", "1000", "Delay of a nack that names none, if the subscription has no back-off. It doubles with each delivery of the record, up to a minute. 0: the record returns at once."),
     spec(Consumer, "auto_extend_ms", integer(0, MAX_MS), "milliseconds", "0", "How long the consumer keeps extending the ack deadline of records that the application has pulled and not yet acknowledged. 0: no extension. On a job queue, the default is one hour. Requires server support."),
-    spec(Consumer, "subscription_span_names", Bool, "", "false", "With tracing, name the spans of handlers after the subscription instead of the stream. Erlang creates no spans."),
 
     spec(Handler, "concurrency", integer(1, 100_000), "handlers", "1", "Maximum number of handlers that run concurrently."),
     spec(Handler, "ordered", Bool, "", "true", "Handle the records of each shard, or of each key, in order and one at a time, even with concurrent handlers."),
-    spec(Handler, "order_by", Choice(&["shard", "key", "auto"]), "", "shard", "The records that ordered handlers process one at a time. key needs a per-record handler. A shared subscription has no order by shard. auto: key for concurrent per-record handlers on an unshared subscription, otherwise shard."),
+    spec(Handler, "order_by", Choice(&["shard", "key", "auto"]), "", "auto", "The records that ordered handlers process one at a time. key needs a per-record handler. A shared subscription has no order by shard. auto: key for concurrent per-record handlers on an unshared subscription, otherwise shard."),
     spec(Handler, "batch_max_records", integer(0, MAX_I32), "records", "0", "Maximum number of records in a call of a batch handler, however they were appended. 0: the consumer's option of this name applies."),
     spec(Handler, "batch_max_bytes", integer(0, MAX_I32), "bytes", "0", "Maximum size of the keys and payloads in a call of a batch handler. 0: the consumer's option of this name applies."),
     spec(Handler, "batch_max_wait_ms", integer(0, MAX_MS), "milliseconds", "0", "How long the first record of a batch that is not full waits for more. 0: the consumer's option of this name applies."),
     spec(Handler, "retries", integer(0, MAX_I32), "", "0", "Number of retries after the handler fails for a batch or record."),
     spec(Handler, "retry_base_ms", integer(0, MAX_MS), "milliseconds", "100", "Initial back-off before a retry. It doubles with each further retry. The actual delay is random, between half and all of the back-off."),
     spec(Handler, "retry_max_ms", integer(0, MAX_MS), "milliseconds", "5000", "Maximum back-off between retries."),
-    spec(Handler, "hold_key_ms", integer(0, MAX_MS), "milliseconds", "0", "How long a failed record keeps its place in its key before it is nacked. It is retried meanwhile, and handlers continue with other keys. It needs an ordered record handler whose on_error is nack, on a subscription that is neither shared nor strict. 0: later records of its key overtake it at once."),
-    spec(Handler, "on_error", Choice(&["skip", "acknowledge", "stop", "nack", "reject"]), "", "skip", "Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason. On a job queue, the default is nack, and reject for an invalid record."),
-    spec(Handler, "on_unreadable", Choice(&["acknowledge", "skip", "stop", "nack", "reject"]), "", "acknowledge", "Action for a batch that cannot be decoded. The choices are those of on_error. On a job queue, the default is reject."),
-    spec(Handler, "expect", Choice(&["any", "raw", "hrecord"]), "", "any", "Payload kind that a per-record handler accepts. A record of another kind counts as a failure."),
+    spec(Handler, "hold_key_ms", integer(0, MAX_MS), "milliseconds", "120000", "How long a failed record keeps its place in its key before it is nacked. It is retried meanwhile, and handlers continue with other keys. It needs an ordered record handler whose on_error is nack, on a subscription that is neither shared nor strict. 0: later records of its key overtake it at once."),
+    spec(Handler, "on_error", Choice(&["skip", "acknowledge", "stop", "nack", "reject"]), "", "nack", "Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason. On a job queue, the default for an invalid record is reject."),
+    spec(Handler, "on_unreadable", Choice(&["acknowledge", "skip", "stop", "nack", "reject"]), "", "nack", "Action for a batch that cannot be decoded. The choices are those of on_error. On a job queue, the default is reject."),
     spec(Handler, "max_ack_extension_ms", integer(0, MAX_MS), "milliseconds", "3600000", "How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. The handler is then cancelled, and its attempt fails. 0: no extension and no limit. Requires server support."),
-    spec(Handler, "cancel_overdue", Bool, "", "true", "Cancel a handler that exceeds max_ack_extension_ms. false: it keeps running, and the server redelivers its records after the ack timeout."),
     spec(Handler, "call_timeout_ms", integer(0, MAX_MS), "milliseconds", "0", "Time limit of each call of the handler, from when its code begins. The handler is then cancelled, and retries apply as after an error. 0: no limit."),
     spec(Handler, "max_overdue_ms", integer(0, MAX_MS), "milliseconds", "", "How long a handler that still runs after its time limit keeps its records. It is then abandoned, and its failure action applies. Default: 30000, and no limit under strict order."),
     spec(Handler, "max_overdue_handlers", integer(0, 100_000), "handlers", "", "Number of handlers that may still run after their time limit without counting towards concurrency. Default: as many as concurrency, and 1000 more without a call timeout."),
     spec(Handler, "rerun_abandoned", Bool, "", "false", "Run a redelivered record although an abandoned handler of this consumer still has it. false: postpone it until that handler ends."),
     spec(Handler, "until_caught_up", Bool, "", "false", "End the run when the subscription has no lag: every record that is due is acknowledged or dead-lettered. Except on a job queue, on_error then defaults to stop. Requires server support."),
-    spec(Handler, "stop_grace_ms", integer(0, MAX_MS), "milliseconds", "0", "How long running handlers may continue after a stop has begun, before they are signalled to give up. It does not extend the timeout of the stop. If it is given, stop_lets_jobs_finish does not apply."),
-    spec(Handler, "stop_lets_jobs_finish", Bool, "", "false", "On a job queue, a stop signals the running handlers only for the last quarter of their time, at most 2 s, instead of at once."),
-    spec(Handler, "stop_waits_for_calls", Bool, "", "false", "Let a stop or a close wait beyond its timeout for calls that cannot be ended: threads in Python, and promises in Node.js. They keep their records until they end or reach their own time limit."),
+    spec(Handler, "stop_grace_ms", integer(0, MAX_MS), "milliseconds", "", "How long running handlers may continue after a stop has begun, before they are signalled to give up. It does not extend the timeout of the stop. Default: 0. On a job queue, the signal comes by default only for the last quarter of their time, at most 2 s."),
+    spec(Handler, "stop_waits_for_calls", Bool, "", "true", "Let a stop or a close wait beyond its timeout for calls that cannot be ended: threads in Python, and promises in Node.js. They keep their records until they end or reach their own time limit."),
     spec(Handler, "stop_timeout_ms", integer(0, MAX_MS), "milliseconds", "30000", "Timeout for stopping the consumer after a failure, and for handlers that are still running when the consumer has ended."),
 
     spec(Reader, "from", Text, "", "earliest", "Start position: earliest, latest, a record id, a time, or the position of an earlier reader. A time is ISO 8601, such as 2026-01-31T13:00:00Z (local time if it has no Z or UTC offset), or milliseconds since the Unix epoch."),
@@ -322,8 +313,8 @@ impl Setting {
     pub(crate) fn new(scope: OptionScope, name: &str, value: impl Into<OptionValue>) -> Result<Setting> {
         let wanted = snake_case(name);
         let spec = TABLE.iter().find(|row| row.scope == scope && row.name == wanted).ok_or_else(|| {
-            let known = TABLE.iter().filter(|row| row.scope == scope).map(|row| typed(row.name));
-            let known = known.collect::<Vec<_>>().join(", ");
+            let listed = TABLE.iter().filter(|row| row.scope == scope && row.is_listed());
+            let known = listed.map(|row| typed(row.name)).collect::<Vec<_>>().join(", ");
             refuse_as(scope, name, format!("unknown option; the options are {known}"))
         })?;
         let value = check(spec, value.into())?;
@@ -381,13 +372,6 @@ impl Setting {
     pub(crate) fn text_map(self) -> Result<Vec<(String, String)>> {
         match self.value {
             OptionValue::TextMap(value) => Ok(value),
-            _ => Err(self.mismatch()),
-        }
-    }
-
-    pub(crate) fn text_list(self) -> Result<Vec<String>> {
-        match self.value {
-            OptionValue::TextList(value) => Ok(value),
             _ => Err(self.mismatch()),
         }
     }
@@ -469,9 +453,6 @@ fn check(spec: &'static OptionSpec, value: OptionValue) -> Result<OptionValue> {
         (OptionKind::Choice(words), value) => Err(wanted(&value, &format!("one of {}", words.join(", ")))),
         (OptionKind::TextMap, V::TextMap(map)) => Ok(V::TextMap(map)),
         (OptionKind::TextMap, value) => Err(wanted(&value, "a map of text to text")),
-        (OptionKind::TextList, V::TextList(list)) => Ok(V::TextList(list)),
-        (OptionKind::TextList, V::Text(text)) => Ok(V::TextList(vec![text])),
-        (OptionKind::TextList, value) => Err(wanted(&value, "a list of texts")),
     }
 }
 

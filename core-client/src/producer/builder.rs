@@ -14,7 +14,6 @@ use crate::{
     error::{ErrorKind, Result},
     options::OptionValue,
 };
-use hstreamdb_proto::edition::Scope;
 use std::{
     sync::{Arc, Weak},
     time::Duration,
@@ -57,12 +56,8 @@ pub struct ProducerBuilder {
 
 impl ProducerBuilder {
     pub(crate) fn new(cluster: Cluster, stream: impl Into<String>) -> Self {
-        let mut settings =
+        let settings =
             ProducerSettings { tracing: cluster.settings().tracing, ..ProducerSettings::default() };
-        for (name, value) in cluster.settings().defaults(Scope::Producer) {
-            let set = settings.set(name, value.into());
-            debug_assert!(set.is_ok(), "an edition has only valid options: {set:?}");
-        }
         ProducerBuilder { cluster, stream: stream.into(), settings }
     }
 
@@ -86,8 +81,7 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sets the treatment of a record with a value that does not fit its declared column. Default: `Refuse` with the
-    /// an edition, and otherwise `Warn`, which logs the first such record.
+    /// Sets the treatment of a record with a value that does not fit its declared column. Default: `Refuse`.
     ///
     /// A refusal is an `InvalidArgument` error, and nothing of its call is stored. Fields without a column, and the
     /// records of a stream without declared columns, always pass.
@@ -218,11 +212,11 @@ impl ProducerBuilder {
 
     /// Validates the options, fetches the stream's shards and creates the producer.
     ///
-    /// With the client option `retry_open`, it retries for the delivery timeout while no server is available.
+    /// It retries for the delivery timeout while no server is available.
     ///
     /// # Errors
     /// `InvalidArgument` if an option is invalid, `NotFound` if the stream does not exist, `Unavailable` or
-    /// `Closed`. With a name, `Unimplemented` if a node does not support names, or `FailedPrecondition` if the name has
+    /// `Closed`. With a name, `Unimplemented` on an upstream server, or `FailedPrecondition` if the name has
     /// expired.
     pub async fn build(self) -> Result<Producer> {
         self.building().await
@@ -247,7 +241,7 @@ impl ProducerBuilder {
         let map = transport.list_shards().await.map_err(|error| {
             error.with_remedy_for(ErrorKind::NotFound, "[create it with {create_stream}]")
         })?;
-        let stamps = cluster.any_node_has(|node| node.producer_sequence).await?;
+        let stamps = cluster.has_extensions().await?;
         settings.check = ColumnCheck::open(TargetLookup::new(&cluster, &stream), settings.fit).await?;
         let identity = match &settings.name {
             Some(name) => {

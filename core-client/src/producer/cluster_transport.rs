@@ -7,8 +7,8 @@ use super::{
 };
 use crate::{
     cluster::{
-        AdmissionKind, Capabilities, Cluster, CoalesceOutcome, MAX_COALESCED_BATCH_BYTES, NodeAddress,
-        Resource, Sending, SilencePolicy, Target, UplinkPermit, outcome_to_result,
+        AdmissionKind, Cluster, CoalesceOutcome, MAX_COALESCED_BATCH_BYTES, NodeAddress, Resource, Sending,
+        SilencePolicy, Target, UplinkPermit, announces_extensions, outcome_to_result,
     },
     error::{Error, ErrorKind, Result},
     metrics::Metrics,
@@ -131,7 +131,7 @@ impl ClusterTransport {
             .as_ref()
             .is_some_and(|records| records.payload.len() <= MAX_COALESCED_BATCH_BYTES);
         let mut call_permit = None;
-        if small && self.cluster.likely_capabilities(node).is_some_and(|node| node.append_batches) {
+        if small && self.cluster.has_seen_extensions() {
             let batch = || {
                 batch_progress.mark_sent()?;
                 let records = request.records.as_ref().map(|records| records.encode_to_vec().into());
@@ -179,8 +179,7 @@ impl ClusterTransport {
             let response =
                 self.cluster.await_append(node, &node_client, policy, self.request_timeout, call).await?;
             self.cluster.note_capabilities(node, response.metadata());
-            let honours_stamps = Capabilities::from_metadata(response.metadata())
-                .is_some_and(|capabilities| capabilities.producer_sequence);
+            let honours_stamps = announces_extensions(response.metadata());
             if response.metadata().contains_key(metadata::PRODUCER_REPEAT) {
                 self.cluster.metrics().append_repeats.add(1);
             }
@@ -292,7 +291,7 @@ fn target(shard_id: u64, stamp: Option<SequenceStamp>) -> ShardBatch {
 fn explain_unimplemented(error: Error) -> Error {
     match (error.kind(), error.code()) {
         (ErrorKind::Unimplemented, None) => {
-            error.with_message("idempotency keys and scheduled delivery need release 0.8 on every node")
+            error.with_message("the server has no idempotency keys and no scheduled delivery")
         }
         _ => error,
     }

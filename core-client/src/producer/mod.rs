@@ -9,7 +9,6 @@ mod builder;
 mod call_order;
 mod cluster_transport;
 mod delivery;
-mod deprecated;
 mod direct;
 mod failure_class;
 mod fitting;

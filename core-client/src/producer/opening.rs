@@ -57,7 +57,5 @@ fn explain(error: Error) -> Error {
     if error.kind() != ErrorKind::Unimplemented || error.code().is_some() {
         return error;
     }
-    error.with_message(
-        "the server has no named producers; upgrade all nodes, or use a producer without a name",
-    )
+    error.with_message("the server has no named producers; use a producer without a name")
 }

@@ -101,7 +101,6 @@ pub(super) struct ProducerSettings {
     pub delivery_timeout: Duration,
     pub adapts: Adapts,
     pub allow_duplicates: bool,
-    pub flush_at_exit: bool,
     pub request_timeout: Option<Duration>,
     pub retry_max_attempts: Option<u32>,
     pub retry_base: Option<Duration>,
@@ -129,7 +128,6 @@ impl Default for ProducerSettings {
             delivery_timeout: DELIVERY_TIMEOUT,
             adapts: Adapts { batch_size: true, max_inflight: true, delivery_timeout: true },
             allow_duplicates: false,
-            flush_at_exit: false,
             request_timeout: None,
             retry_max_attempts: None,
             retry_base: None,
@@ -152,7 +150,7 @@ fn warn_of_ignored(template: &str) {
 /// Parses a value of the `on_misfit` option.
 pub(super) fn on_misfit(setting: Setting) -> Result<OnMisfit> {
     // The table of options has checked the choice.
-    Ok(setting.text()?.parse().unwrap_or(OnMisfit::Warn))
+    Ok(setting.text()?.parse().unwrap_or(OnMisfit::Refuse))
 }
 
 impl ProducerSettings {
@@ -196,7 +194,6 @@ impl ProducerSettings {
             }
             "on_misfit" => self.fit.on_misfit = on_misfit(setting)?,
             "convert" => self.fit.converts = setting.bool()?,
-            "flush_at_exit" => self.flush_at_exit = setting.bool()?,
             "allow_duplicates" => self.allow_duplicates = setting.bool()?,
             "request_timeout_ms" => self.request_timeout = Some(setting.millis()?),
             "retry_max_attempts" => self.retry_max_attempts = Some(setting.integer()?),

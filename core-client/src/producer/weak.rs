@@ -19,11 +19,6 @@ impl WeakProducer {
         self.0.strong_count() == 0
     }
 
-    /// Whether the producer has the option `flush_at_exit`.
-    pub fn flushes_at_exit(&self) -> bool {
-        self.0.upgrade().is_some_and(|shared| shared.settings.flush_at_exit)
-    }
-
     /// Sends the batches that wait for their maximum age, and returns the number of unresolved records.
     pub fn send_pending(&self) -> usize {
         let Some(shared) = self.0.upgrade() else { return 0 };

@@ -1,6 +1,6 @@
 //! [`QueryDelivery`]: the rows and warnings of a query, for bindings.
 
-use super::{PushQuery, handle::Streams};
+use super::{PushQuery, execute::decode_rows, handle::Streams};
 use crate::{
     cancel_safe::{CancelSafe, PendingDelivery, Source},
     client::Client,
@@ -71,7 +71,8 @@ impl QueryDelivery {
         }
         let client = self.query().client();
         let describe = format!("DESCRIBE {sql}");
-        result_columns(&client.cluster, client.execute_query_with(&describe, parameters)).await
+        let description = async { decode_rows(client.send_statement(&describe, parameters).await?) };
+        result_columns(&client.cluster, description).await
     }
 
     /// Returns the query, for its columns and current warnings.

@@ -6,7 +6,7 @@ use super::temporary;
 use crate::parameters::Parameters;
 use crate::retry::Operation;
 use crate::{
-    admin::{Row, TaskState, edition::Subject},
+    admin::{Row, TaskState},
     client::Client,
     cluster::{BoundCall, Closable, with_timers},
     error::{Error, ErrorKind, Result},
@@ -28,6 +28,7 @@ use std::{
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
+const READ: Operation = Operation::sql_read("query");
 /// Idle time after which the client checks that the query is still running.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// Maximum number of rows returned at once. A larger stored batch is not split.
@@ -91,8 +92,7 @@ impl PushQuery {
         streams: Streams,
     ) -> Result<Self> {
         let statement = Statement::read(sql)?;
-        let start = |operation| Running::starting(client, operation, statement.clone(), parameters, streams);
-        let started = client.in_edition(Operation::sql_read("query"), Subject::sql(sql), start).await;
+        let started = Running::starting(client, statement, parameters, streams).await;
         let running =
             started.map_err(|error| error.with_operation("query").with_may_have_been_applied(false))?;
         let running = Arc::new(running);
@@ -263,7 +263,6 @@ impl Running {
 
     fn starting<'a>(
         client: &'a Client,
-        operation: Operation,
         statement: Statement,
         parameters: &'a Parameters,
         streams: Streams,
@@ -273,25 +272,22 @@ impl Running {
             if statement.emits_changes() {
                 let text = "SELECT … EMIT CHANGES has no finite result; run it with query";
                 return match streams {
-                    Streams::Follow => Running::push(client, operation, &statement, parameters).await,
+                    Streams::Follow => Running::push(client, &statement, parameters).await,
                     Streams::Scan => Err(Error::new(ErrorKind::InvalidArgument, "query").with_message(text)),
                 };
             }
             // Only the server knows whether the source is a view.
-            if client.cluster.any_node_has(|capabilities| capabilities.select).await? {
+            if client.cluster.has_extensions().await? {
                 let sql = statement.select().to_owned();
                 let json = parameters.json().to_owned();
                 let request = SelectRequest { sql, parameters: json, credit: 0, detect_push_query: follows };
-                match select::open(&client.cluster, operation, request).await {
-                    Ok(Some((results, info))) => return Ok(Running::new(client, results, info)),
-                    Ok(None) => return Running::push(client, operation, &statement, parameters).await,
-                    // The node runs an earlier release, or does not support SQL.
-                    Err(error) if error.kind() == ErrorKind::Unimplemented => {}
-                    Err(error) => return Err(error),
-                }
+                return match select::open(&client.cluster, READ, request).await? {
+                    Some((results, info)) => Ok(Running::new(client, results, info)),
+                    None => Running::push(client, &statement, parameters).await,
+                };
             }
             if follows {
-                let refused = match Running::push(client, operation, &statement, parameters).await {
+                let refused = match Running::push(client, &statement, parameters).await {
                     Err(error) if may_be_view(&error) => error,
                     started => return started,
                 };
@@ -300,20 +296,14 @@ impl Running {
                 }
             }
             parameters.refuse_unless_empty()?;
-            let rows = client.view_rows(operation, statement.select()).await?;
+            let rows = client.view_rows(READ, statement.select()).await?;
             let rows = rows.into_iter().map(|row| row.encode_to_vec().into()).collect();
             Running::of_page(client, SelectResponse { rows, ..SelectResponse::default() })
         })
     }
 
-    async fn push(
-        client: &Client,
-        operation: Operation,
-        statement: &Statement,
-        parameters: &Parameters,
-    ) -> Result<Self> {
-        let (remote, form) =
-            Remote::create(&client.cluster, operation, statement.clone(), parameters.clone()).await?;
+    async fn push(client: &Client, statement: &Statement, parameters: &Parameters) -> Result<Self> {
+        let (remote, form) = Remote::create(&client.cluster, statement.clone(), parameters.clone()).await?;
         let mut running = match form {
             Form::Hidden(calls, columns) => {
                 let info = Arc::new(ResultInfo::new(columns));

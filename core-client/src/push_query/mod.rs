@@ -16,7 +16,7 @@ pub use conversion::{
     positional_parameters,
 };
 pub use delivery::{QueryDelivery, plain_json, rows_json};
-pub use execute::{Executed, StatementOptions};
+pub use execute::Executed;
 pub use handle::{PushQuery, rows_of, typed_rows_of};
 pub use rows::Rows;
 pub use unread_error::UnreadError;

@@ -1,6 +1,6 @@
 //! [`Client::execute`]: gives every finite statement the same kind of result.
 
-use super::execute::{Defaults, RECORD_ID, decode_row, page_of, warning_in};
+use super::execute::{RECORD_ID, decode_row, page_of, warning_in};
 use super::{PushQuery, Rows, handle::Streams};
 use crate::{
     client::Client,
@@ -57,8 +57,7 @@ impl Client {
             if StatementKind::of(sql).is_query() {
                 return PushQuery::open(self, sql, parameters, Streams::Scan).await?.complete().await;
             }
-            let defaults = Defaults { needs_outcome: true, ..Defaults::default() };
-            let response = with_columns(sql, self.send_statement(sql, parameters, defaults).await?)?;
+            let response = with_columns(sql, self.send_statement(sql, parameters).await?)?;
             let row_count = response.row_count;
             PushQuery::of_page(self, page_of(response), row_count)
                 .map_err(|error| error.with_may_have_been_applied(true))

@@ -6,7 +6,6 @@
 use super::statement::Statement;
 use super::temporary::{self, Names};
 use crate::parameters::Parameters;
-use crate::retry::Operation;
 use crate::{
     cluster::{Closable, Cluster},
     error::{Error, ErrorKind, Result},
@@ -53,7 +52,6 @@ impl Remote {
     /// The server's error for an invalid statement, with its position, or the error of a call.
     pub async fn create(
         cluster: &Cluster,
-        operation: Operation,
         statement: Statement,
         parameters: Parameters,
     ) -> Result<(Remote, Form)> {
@@ -65,7 +63,7 @@ impl Remote {
         let creator = cluster.clone();
         let creation = cluster
             .background()
-            .spawn(async move { create(&creator, operation, &statement, &parameters, &mut form).await });
+            .spawn(async move { create(&creator, &statement, &parameters, &mut form).await });
         let created = async { creation.await.unwrap_or_else(|_| Err(cluster.closed_error("query"))) };
         let late = || cluster.outage_cause().explain(Error::new(ErrorKind::Timeout, "query"));
         Ok((remote, CallLimit::keep(created, late).await?))
@@ -106,20 +104,15 @@ fn warn_left(error: &Error) {
 /// Creates the query, and records in `form` the resources that may now exist.
 async fn create(
     cluster: &Cluster,
-    operation: Operation,
     statement: &Statement,
     parameters: &Parameters,
     form: &mut Option<Form>,
 ) -> Result<Form> {
-    if cluster.any_node_has(|capabilities| capabilities.push_query).await? {
+    if cluster.has_extensions().await? {
         let calls = PushCalls::new(cluster.clone());
-        let started = calls.start(operation, statement.select(), parameters.json()).await;
+        let started = calls.start(statement.select(), parameters.json()).await;
         *form = may_exist(&started).then(|| Form::Hidden(calls.clone(), Vec::new()));
-        match started {
-            // The cluster has nodes of an earlier release, or this node does not support SQL.
-            Err(error) if error.kind() == ErrorKind::Unimplemented => {}
-            started => return started.map(|columns| Form::Hidden(calls, columns)),
-        }
+        return started.map(|columns| Form::Hidden(calls, columns));
     }
     parameters.refuse_unless_empty()?;
     let names = Names::new();

@@ -145,7 +145,7 @@ impl Rows {
 
     /// Waits for the next row. Returns `None` at the end of the result, and once the client is closed.
     ///
-    /// SQL numbers, times and bytes are converted to plain JSON, as by [`plain_row`](crate::plain_row). This
+    /// SQL numbers, times and bytes are converted to plain JSON, as by [`plain_row`](crate::bindings::plain_row). This
     /// method is cancel safe: dropping the future loses no row.
     ///
     /// # Errors

@@ -105,7 +105,7 @@ fn no_select(first: Option<&str>) -> Error {
         Some(word) => format!("it begins with {}", word.chars().take(40).collect::<String>()),
         None => "the text is empty".to_owned(),
     };
-    let advice = spelling::advice("[; {execute} or {execute_query} runs other statements]");
+    let advice = spelling::advice("[; {execute} runs other statements]");
     Error::new(ErrorKind::InvalidArgument, "query")
         .with_message(format!("{found}, and a query must be a SELECT{advice}"))
 }
@@ -170,9 +170,7 @@ mod tests {
         ] {
             let error = Statement::read(sql).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::InvalidArgument);
-            let expected = format!(
-                "{found}, and a query must be a SELECT; execute or execute_query runs other statements"
-            );
+            let expected = format!("{found}, and a query must be a SELECT; execute runs other statements");
             assert_eq!(error.message(), expected);
         }
     }

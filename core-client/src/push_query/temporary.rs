@@ -1,5 +1,4 @@
-//! Emulates a push query on servers without the `PushQuery` call, with a query, a result stream and a
-//! subscription.
+//! Emulates a push query on upstream servers, with a query, a result stream and a subscription.
 //!
 //! The names use the prefixes of the upstream SQL shell. `hstream-server` removes such a query once its
 //! subscription has had no consumer for five minutes, so a consumer stays attached while the rows are in use.

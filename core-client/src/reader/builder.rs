@@ -254,7 +254,7 @@ impl ReaderBuilder {
 
     /// Opens the reader, and resolves [`Offset::Latest`] and end times to fixed positions.
     ///
-    /// With the client option `retry_open`, it retries for `max_outage_ms` while no server is available.
+    /// It retries for `max_outage_ms` while no server is available.
     ///
     /// # Errors
     /// `NotFound` if opening looks up a stream or shard that does not exist; otherwise [`Reader::next_batch`]

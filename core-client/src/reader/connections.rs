@@ -89,11 +89,11 @@ impl Connections {
         Step::Lost(error)
     }
 
-    /// Whether the node is believed to support reading several shards in one call.
-    pub fn reads_shards(&self, connection: &ReadConnection) -> bool {
+    /// Whether the server is believed to support reading several shards in one call.
+    pub fn reads_shards(&self) -> bool {
         // Capabilities are unknown after a lost connection. Assume that they are unchanged.
-        if let Some(node) = self.cluster.likely_capabilities(&connection.node) {
-            self.reads_shards.store(node.read_shards, Ordering::Relaxed);
+        if self.cluster.has_seen_extensions() {
+            self.reads_shards.store(true, Ordering::Relaxed);
         }
         self.reads_shards.load(Ordering::Relaxed)
     }

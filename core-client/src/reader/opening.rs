@@ -13,7 +13,7 @@ use hstreamdb_proto::api::{
 };
 use std::time::Duration;
 
-/// Opens a reader. With `retry_open`, that outlasts the same outages as reading does.
+/// Opens a reader. That outlasts the same outages as reading does.
 pub(super) async fn open<T, F: Future<Output = Result<T>>>(
     client: &Client,
     open_once: impl Fn() -> F,

@@ -47,9 +47,8 @@ impl PushCalls {
     /// Starts the query and returns its column names. The token makes the call idempotent.
     ///
     /// # Errors
-    /// The server's error for an invalid statement; `Unimplemented` if the cluster has nodes of an earlier
-    /// release.
-    pub async fn start(&self, query: Operation, select: &str, parameters: &str) -> Result<Vec<String>> {
+    /// The server's error for an invalid statement.
+    pub async fn start(&self, select: &str, parameters: &str) -> Result<Vec<String>> {
         let select = select.to_owned();
         let parameters = parameters.to_owned();
         let request = PushQueryRequest { select, parameters, ..self.request() };
@@ -57,7 +56,7 @@ impl PushCalls {
             let call = self.call(node_client, stream::iter([request.clone()]).boxed());
             async move { call.await?.into_inner().message().await.map(Response::new) }
         };
-        let operation = Operation { needs_edition: query.needs_edition, ..Operation::repeatable(query.name) };
+        let operation = Operation::repeatable("query");
         let (_, first) = self.cluster.call_contact(operation, None, Target::Any, attempt).await?;
         Ok(first.into_inner().map(|first| first.columns).unwrap_or_default())
     }

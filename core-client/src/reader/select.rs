@@ -48,7 +48,7 @@ struct Call {
 /// responds that the statement is a push query.
 ///
 /// # Errors
-/// The server's error for an invalid statement; `Unimplemented` from a node of an earlier release.
+/// The server's error for an invalid statement.
 pub(crate) async fn open(
     cluster: &Cluster,
     operation: Operation,

@@ -64,12 +64,9 @@ impl Batches {
 impl ShardSource {
     /// Whether to use a multiplexed call. Such a call silently skips a shard whose end precedes its start, so
     /// a shard for which that is an error needs its own call.
-    fn shares_calls(&self, connection: &ReadConnection) -> bool {
+    fn shares_calls(&self) -> bool {
         let conflict_is_no_error = self.bounds.until.is_none() || self.bounds.frozen;
-        self.is_one_of_many
-            && self.left.is_none()
-            && conflict_is_no_error
-            && self.connections.reads_shards(connection)
+        self.is_one_of_many && self.left.is_none() && conflict_is_no_error && self.connections.reads_shards()
     }
 
     fn call(&self, connection: &Arc<ReadConnection>, is_shared: bool) -> Batches {
@@ -151,7 +148,7 @@ impl Source for ShardSource {
             Err(error) => return Step::Lost(error),
         };
         self.progress.begin_call();
-        let mut batches = self.call(&connection, self.shares_calls(&connection));
+        let mut batches = self.call(&connection, self.shares_calls());
         let began = Instant::now();
         loop {
             if !connection.room(&self.queue, self.queue_index).await {

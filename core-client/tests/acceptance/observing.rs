@@ -97,13 +97,8 @@ async fn p20_recorder_gets_batches_bytes_retries_lookups_acks_and_reconnects() {
 async fn p20_servers_see_the_language_and_the_version() {
     let node = TestNode::start().await;
     for (language, agent) in [("rust", "hstreamdb-rust"), ("python", "hstreamdb-python")] {
-        let client = client_builder()
-            .url(format!("hstream://{}", node.address()))
-            .set("user_agent_lang", language)
-            .unwrap()
-            .connect()
-            .await
-            .unwrap();
+        let builder = client_builder().url(format!("hstream://{}", node.address()));
+        let client = hstreamdb::bindings::with_language(builder, language).connect().await.unwrap();
         client.create_stream(language, StreamOptions::new()).await.unwrap();
         client.create_subscription(language, language, SubscriptionOptions::new()).await.unwrap();
         let consumer = soon(client.consumer(language).start()).await.unwrap();

@@ -5,7 +5,8 @@ use crate::wire_peer::{Reply, WirePeer};
 use hstream_server::store::now_ms;
 use hstream_testkit::{Fault, RpcProxy, simulated_test};
 use hstreamdb::{
-    AlterSubscriptionOptions, ErrorKind, Offset, RecordId, SubscriptionOptions, SubscriptionPolicy,
+    ErrorKind, Offset, RecordId, SubscriptionOptions,
+    admin::{AlterSubscriptionOptions, SubscriptionPolicy},
 };
 use hstreamdb_proto::{api, management::RedriveSubscriptionResponse};
 use prost::Message as _;
@@ -68,22 +69,21 @@ async fn wrong_arguments_change_nothing() {
 }
 
 #[simulated_test]
-async fn a_server_without_the_commands_is_refused_by_name() {
+async fn an_upstream_server_refuses_the_calls_and_options_that_it_lacks() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
     node.subscription("sub", "s").await;
     let proxy = RpcProxy::start_broken(node.address().port(), Fault::Published).await.unwrap();
-    proxy.answer("SendAdminCommand", 13, "Invalid argument `lag' Usage: server sub COMMAND");
     let client = connect_to(&proxy.url()).await.unwrap();
     let strict = SubscriptionOptions::new().strict_order(true);
     let holding = SubscriptionOptions::new().hold_records(true);
     let hold = AlterSubscriptionOptions::new().ack_timeout_secs(5).hold_records(true);
     for (error, says) in [
-        (client.subscription_lag("sub").await.unwrap_err(), "`sub lag`"),
-        (client.seek_subscription("sub", Offset::Latest, false).await.unwrap_err(), "`sub seek`"),
-        (client.redrive_subscription("sub").await.unwrap_err(), "`sub redrive`"),
+        (client.subscription_lag("sub").await.unwrap_err(), "an upstream server"),
+        (client.seek_subscription("sub", Offset::Latest, false).await.unwrap_err(), "an upstream server"),
+        (client.redrive_subscription("sub").await.unwrap_err(), "an upstream server"),
         (client.subscription_policy("sub").await.unwrap_err(), "does not report policies"),
-        (client.subscription_status("sub").await.unwrap_err(), "0.7"),
+        (client.subscription_status("sub").await.unwrap_err(), "an upstream server"),
         (
             client
                 .create_subscription("new", "s", SubscriptionOptions::new().shared(true))
@@ -93,7 +93,7 @@ async fn a_server_without_the_commands_is_refused_by_name() {
         ),
         (client.create_subscription("new", "s", strict).await.unwrap_err(), "strict_order"),
         (client.create_subscription("new", "s", holding).await.unwrap_err(), "hold_records"),
-        (client.alter_subscription("sub", hold).await.unwrap_err(), "hold_records"),
+        (client.alter_subscription("sub", hold).await.unwrap_err(), "an upstream server"),
     ] {
         assert_eq!(
             (error.kind(), error.may_have_been_applied()),
@@ -162,28 +162,20 @@ async fn create_get_and_list_report_the_policy() {
 }
 
 #[simulated_test]
-async fn admin_command_replaces_an_rpc_that_a_server_or_a_proxy_refuses() {
+async fn a_call_that_a_proxy_refuses_fails_without_a_change() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     node.subscription("sub", "s").await;
-    let ids = node.append_batches("s", shard, 2, 3).await;
-    let direct = node.client().await;
-    let proxy = RpcProxy::start_broken(node.address().port(), Fault::None).await.unwrap();
+    node.append_batches("s", shard, 2, 3).await;
+    let proxy = RpcProxy::start(node.address().port()).await.unwrap();
     let client = connect_to(&proxy.url()).await.unwrap();
-    for (code, first) in [(tonic::Code::Unimplemented, 4), (tonic::Code::PermissionDenied, 1)] {
-        proxy.answer("SeekSubscription", code as i32, "");
-        let next = client.seek_subscription("sub", Offset::Record(ids[first]), true).await.unwrap();
-        assert_eq!(next, [ids[first]]);
-        proxy.answer("GetSubscriptionLag", code as i32, "not on the allow-list");
-        let lag = client.subscription_lag("sub").await.unwrap();
-        assert_eq!((lag.records, &lag), (6 - first as u64, &direct.subscription_lag("sub").await.unwrap()));
-        proxy.answer("AlterStream", code as i32, "");
-        let window = hstreamdb::AlterStreamOptions::new().idempotency_window_secs(first as u32);
-        assert_eq!(
-            client.alter_stream("s", window).await.unwrap().idempotency_window_secs,
-            Some(first as u32)
-        );
-        proxy.answer("GetStreamStorage", code as i32, "");
-        assert_eq!(client.stream_storage("s").await.unwrap(), direct.stream_storage("s").await.unwrap());
+    for (code, kind) in [
+        (tonic::Code::Unimplemented, ErrorKind::Unimplemented),
+        (tonic::Code::PermissionDenied, ErrorKind::PermissionDenied),
+    ] {
+        proxy.answer("SeekSubscription", code as i32, "not on the allow-list");
+        let error = client.seek_subscription("sub", Offset::Latest, true).await.unwrap_err();
+        assert_eq!((error.kind(), error.may_have_been_applied()), (kind, false), "{error}");
+        assert_eq!(client.subscription_lag("sub").await.unwrap().records, 6);
     }
 }

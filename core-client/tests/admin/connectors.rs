@@ -3,7 +3,10 @@
 use super::published::Published;
 use crate::node_under_test::soon;
 use hstream_testkit::simulated_test;
-use hstreamdb::{ConnectorKind, ConnectorState, ErrorKind};
+use hstreamdb::{
+    ErrorKind,
+    admin::{ConnectorKind, ConnectorState},
+};
 use hstreamdb_proto::api::ResourceType;
 use serde_json::json;
 use std::time::Duration;

@@ -4,15 +4,16 @@ use super::published::Published;
 use crate::node_under_test::{TestNode, soon};
 use hstream_testkit::HANG_TIMEOUT;
 use hstreamdb::{
-    ConnectorKind, DeleteStreamOptions, NodeAddress, Offset, Record, ResourceKind, Schema, StartFrom, Stat,
-    StreamOptions, StreamRate, SubscriptionOptions,
+    DeleteStreamOptions, NodeAddress, Offset, Record, StartFrom, StreamOptions, SubscriptionOptions,
+    admin::{ConnectorKind, ResourceKind, Schema, Stat, StreamRate},
 };
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
 use std::{collections::BTreeSet, time::Duration};
 
-/// These RPCs cannot resume after the last record read, so the client reads every stream shard by shard.
-const NOT_USED: [&str; 2] = ["ReadStream", "ReadSingleShardStream"];
+/// The first two cannot resume after the last record read, so the client reads every stream shard by shard. A `SELECT`
+/// names a view with its namespace.
+const NOT_USED: [&str; 3] = ["ReadStream", "ReadSingleShardStream", "ExecuteViewQueryWithNamespace"];
 
 /// Returns the names of all RPCs in the protobuf definition.
 fn described() -> BTreeSet<String> {
@@ -91,9 +92,8 @@ async fn every_rpc_of_the_service_is_called_by_the_client() {
     let _ = client.pause_query("q").await;
     client.list_views().await.unwrap();
     client.get_view("v").await.unwrap();
-    client.execute_query("EXPLAIN x").await.unwrap();
-    client.execute_view_query("SELECT * FROM v").await.unwrap();
-    client.execute_view_query_with_namespace("SELECT * FROM v", "n_").await.unwrap();
+    client.execute("EXPLAIN x", ()).await.unwrap();
+    client.execute("SELECT * FROM v", ()).await.unwrap();
     let _ = client.delete_query("q").await;
     client.terminate_query("q").await.unwrap();
     client.delete_view("v", false).await.unwrap();

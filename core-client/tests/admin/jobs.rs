@@ -6,8 +6,8 @@ use hstreamdb::admin::CancelOutcome::{Cancelled, Delivered, Finished};
 use hstreamdb::admin::JobState::{self, Dead, Running, Scheduled, Waiting};
 use hstreamdb::admin::{CancelJobOptions, JobInfo, JobStatus, ListJobsOptions};
 use hstreamdb::{
-    AlterSubscriptionOptions, Client, Consumer, ErrorKind, Offset, QueueOptions, Record, RecordId,
-    TrimOptions,
+    Client, Consumer, ErrorKind, Offset, QueueOptions, Record, RecordId,
+    admin::{AlterSubscriptionOptions, TrimOptions},
 };
 use std::time::Duration;
 use tokio::time::sleep;

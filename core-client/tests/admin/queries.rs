@@ -3,7 +3,10 @@
 use super::published::Published;
 use crate::node_under_test::soon;
 use hstream_testkit::simulated_test;
-use hstreamdb::{ErrorKind, ParsedSql, QueryKind, TaskState};
+use hstreamdb::{
+    ErrorKind,
+    admin::{ParsedSql, QueryKind, TaskState},
+};
 use hstreamdb_proto::api::{ResourceType, TaskStatusPb};
 
 const SQL: &str = "CREATE STREAM hot AS SELECT * FROM weather WHERE t > 30";
@@ -138,13 +141,13 @@ async fn invalid_query_name_is_refused_before_the_lookup() {
 async fn statements_are_carried_out_or_refused_without_being_repeated_in_errors() {
     let published = Published::start(1).await;
     let client = published.client().await;
-    let rows = soon(client.execute_query("EXPLAIN SELECT 1")).await.unwrap();
+    let rows = soon(client.execute("EXPLAIN SELECT 1", ())).await.unwrap().all().await.unwrap();
     assert_eq!(rows.len(), 1);
     assert_eq!(rows[0]["explain"], "plan of SELECT 1");
-    let error = client.execute_query("INSERT INTO s VALUES ('hunter2')").await.unwrap_err();
+    let error = client.execute("INSERT INTO s VALUES ('hunter2')", ()).await.unwrap_err();
     assert_eq!((error.kind(), error.message()), (ErrorKind::Internal, "DiscardedMethod"));
     assert!(!error.to_string().contains("hunter2"), "{error}");
-    let error = client.execute_query("SELECT * FROM s EMIT CHANGES").await.unwrap_err();
+    let error = client.execute("SELECT * FROM s EMIT CHANGES", ()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidArgument);
 
     let parsed = client.parse_sql("SELECT * FROM v").await.unwrap();

@@ -5,8 +5,8 @@ use crate::simulation;
 use futures::future::join_all;
 use hstream_testkit::{HANG_TIMEOUT, eventually, simulated_test};
 use hstreamdb::{
-    AlterSubscriptionOptions, Client, DeleteStreamOptions, ErrorKind, QueueOptions, Record, Result,
-    StartFrom, SubscriptionOptions,
+    Client, DeleteStreamOptions, ErrorKind, QueueOptions, Record, Result, StartFrom, SubscriptionOptions,
+    admin::AlterSubscriptionOptions,
 };
 use std::{fmt::Debug, time::Duration};
 

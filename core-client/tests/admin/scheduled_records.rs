@@ -4,8 +4,8 @@ use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_server::store::now_ms;
 use hstream_testkit::simulated_test;
 use hstreamdb::{
-    AlterStreamOptions, Client, Consumer, ErrorKind, Offset, ReceivedBatch, Record, RecordId, Result,
-    StreamOptions, SubscriptionOptions, bindings::DueTimes,
+    Client, Consumer, ErrorKind, Offset, ReceivedBatch, Record, RecordId, Result, StreamOptions,
+    SubscriptionOptions, admin::AlterStreamOptions, bindings::DueTimes,
 };
 use std::time::Duration;
 use tokio::time::sleep;

@@ -3,7 +3,10 @@
 use super::published::Published;
 use crate::node_under_test::soon;
 use hstream_testkit::simulated_test;
-use hstreamdb::{Column, ErrorKind, Schema};
+use hstreamdb::{
+    ErrorKind,
+    admin::{Column, Schema},
+};
 
 #[simulated_test]
 async fn a_schema_is_kept_until_it_is_unregistered() {

@@ -3,7 +3,10 @@
 use super::published::Published;
 use crate::node_under_test::{TestNode, soon};
 use hstream_testkit::simulated_test;
-use hstreamdb::{AdminAnswer, Client, ErrorKind, NodeAddress, Record, Stat, StreamOptions, StreamRate};
+use hstreamdb::{
+    Client, ErrorKind, NodeAddress, Record, StreamOptions,
+    admin::{AdminAnswer, Stat, StreamRate},
+};
 use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);

@@ -1,11 +1,11 @@
 //! Tests of the status of a subscription, and of changes to its settings.
 
-use crate::node_under_test::{TestNode, WAIT_TIMEOUT, client_builder, soon};
+use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_server::store::now_ms;
 use hstream_testkit::{eventually, simulated_test};
 use hstreamdb::{
-    AlterSubscriptionOptions, Client, Consumer, DeleteStreamOptions, ErrorKind, QueueOptions, RecordId,
-    SubscriptionOptions, SubscriptionStatus,
+    Client, Consumer, DeleteStreamOptions, ErrorKind, QueueOptions, RecordId, SubscriptionOptions,
+    admin::{AlterSubscriptionOptions, SubscriptionStatus},
 };
 use std::time::Duration;
 
@@ -187,24 +187,22 @@ async fn the_order_changes_only_after_the_leases_of_the_previous_owner() {
 }
 
 #[simulated_test]
-async fn the_edition_gives_only_new_queues_the_back_off_after_lost_workers() {
+async fn only_new_queues_get_the_back_off_after_lost_workers_by_default() {
     let node = TestNode::start().await;
-    let plain = node.client().await;
-    let url = format!("hstream://127.0.0.1:{}", node.address().port());
-    let client = client_builder().url(url).edition(2027).await.unwrap();
+    let client = node.client().await;
     let backs_off = async |client: &Client, name, options| {
         client.create_queue(name, options).await.unwrap().backoff_on_lost_worker
     };
     let options = QueueOptions::new();
-    assert!(!backs_off(&plain, "old", options).await && !backs_off(&client, "old", options).await);
     assert!(backs_off(&client, "new", options).await);
     assert!(!backs_off(&client, "off", options.backoff_on_lost_worker(false)).await);
+    assert!(!backs_off(&client, "off", options).await);
 
     let change = AlterSubscriptionOptions::new;
-    plain.alter_subscription("old", change().backoff_on_lost_worker(true)).await.unwrap();
+    client.alter_subscription("off", change().backoff_on_lost_worker(true)).await.unwrap();
     assert!(
-        plain.alter_subscription("old", change().backoff_base_ms(5)).await.unwrap().backoff_on_lost_worker
+        client.alter_subscription("off", change().backoff_base_ms(5)).await.unwrap().backoff_on_lost_worker
     );
-    let unshared = plain.alter_subscription("old", change().shared(false)).await;
+    let unshared = client.alter_subscription("off", change().shared(false)).await;
     assert_eq!(unshared.unwrap_err().kind(), ErrorKind::FailedPrecondition);
 }

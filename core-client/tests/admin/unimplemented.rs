@@ -3,7 +3,10 @@
 
 use crate::node_under_test::{TestNode, soon};
 use hstream_testkit::simulated_test;
-use hstreamdb::{ConnectorKind, Error, ErrorKind, Result, Schema};
+use hstreamdb::{
+    Error, ErrorKind, Result,
+    admin::{ConnectorKind, Schema},
+};
 
 fn unimplemented<T: std::fmt::Debug>(answers: &mut Vec<Error>, answer: Result<T>) {
     answers.push(answer.unwrap_err());
@@ -38,14 +41,12 @@ async fn unimplemented_errors_name_the_call() {
         client.pause_query("q") => "pause query \"q\" at ",
         client.resume_query("q") => "resume query \"q\" at ",
         client.delete_query("q") => "delete query \"q\" at ",
-        client.execute_query("x") => "execute query at ",
+        client.execute("x", ()) => "execute at ",
         client.parse_sql("x") => "parse sql at ",
         client.list_views() => "list views at ",
         client.get_view("v") => "get view \"v\" at ",
         client.delete_view("v", false) => "delete view \"v\" at ",
         client.delete_view("v", true) => "delete view \"v\" at ",
-        client.execute_view_query("SELECT * FROM v") => "execute view query at ",
-        client.execute_view_query_with_namespace("SELECT * FROM v", "n") => "execute view query at ",
         client.register_schema(&schema) => "register schema \"s\" at ",
         client.get_schema("s") => "get schema \"s\" at ",
         client.unregister_schema("s") => "unregister schema \"s\" at ",

@@ -3,15 +3,16 @@
 use super::published::Published;
 use crate::node_under_test::soon;
 use hstream_testkit::simulated_test;
-use hstreamdb::{
-    ErrorKind, Parameters, TaskState,
-    bindings::{StatementOptions, plain_row},
-};
+use hstreamdb::{Client, ErrorKind, Parameters, Result, Row, admin::TaskState};
 use hstreamdb_proto::api::ResourceType;
 use serde_json::json;
 use std::time::Duration;
 
 const SQL: &str = "CREATE VIEW totals AS SELECT city, COUNT(*) AS n FROM weather GROUP BY city";
+
+async fn rows_of(client: &Client, sql: &str) -> Result<Vec<Row>> {
+    client.execute(sql, ()).await?.all().await
+}
 
 #[simulated_test]
 async fn a_view_lives_from_create_to_delete() {
@@ -46,31 +47,25 @@ async fn a_select_goes_to_the_node_that_has_the_view_and_follows_it() {
     published.state().put_owner(ResourceType::ResQuery, "q", 2);
     let client = published.client().await;
     soon(client.create_query("q", SQL)).await.unwrap();
-    let rows = soon(client.execute_view_query("SELECT * FROM totals")).await.unwrap();
+    let rows = soon(rows_of(&client, "SELECT * FROM totals")).await.unwrap();
     assert_eq!(published.nodes_of("ExecuteViewQuery"), [2]);
-    assert_eq!(rows[0]["n"], json!({ "$numberLong": "9007199254740993" }));
-    let plain: Vec<_> = rows.into_iter().map(plain_row).collect();
     // An SQL integer beyond 2^53 keeps all its digits.
-    assert_eq!(
-        json!(plain),
-        json!([{ "city": "Ulm", "n": 9007199254740993u64 }, { "city": "Bonn", "n": 2 }])
-    );
+    assert_eq!(json!(rows), json!([{ "city": "Ulm", "n": 9007199254740993u64 }, { "city": "Bonn", "n": 2 }]));
 
     // The old owner would report that the view does not exist, so the client must not call it.
     published.state().put_owner(ResourceType::ResQuery, "q", 1);
-    soon(client.execute_view_query("SELECT * FROM totals")).await.unwrap();
+    soon(rows_of(&client, "SELECT * FROM totals")).await.unwrap();
     assert_eq!(published.nodes_of("ExecuteViewQuery"), [2, 1]);
 }
 
 #[simulated_test]
-async fn a_select_in_a_namespace_finds_the_view_by_its_whole_name() {
+async fn a_view_in_a_namespace_is_read_by_its_whole_name() {
     let published = Published::start(2).await;
     published.state().put_owner(ResourceType::ResQuery, "q", 1);
     let client = published.client().await;
     soon(client.create_query_with_namespace("q", SQL, "tenant_")).await.unwrap();
-    let rows = client.execute_view_query_with_namespace("SELECT * FROM totals", "tenant_").await.unwrap();
-    assert_eq!(rows.len(), 2);
-    let error = client.execute_view_query("SELECT * FROM totals").await.unwrap_err();
+    assert_eq!(rows_of(&client, "SELECT * FROM tenant_totals").await.unwrap().len(), 2);
+    let error = rows_of(&client, "SELECT * FROM totals").await.unwrap_err();
     assert_eq!((error.kind(), error.resource()), (ErrorKind::NotFound, Some("totals")), "{error}");
 }
 
@@ -79,13 +74,7 @@ async fn failed_select_returns_a_typed_error() {
     let published = Published::start(1).await;
     let client = published.client().await;
     client.create_query("q", SQL).await.unwrap();
-    let error = soon(client.execute_view_query("INSERT INTO totals")).await.unwrap_err();
-    assert_eq!(
-        (error.kind(), error.operation()),
-        (ErrorKind::InvalidArgument, "execute view query"),
-        "{error}"
-    );
-    let error = soon(client.execute_view_query("SELECT * FROM totals WHERE 1/0")).await.unwrap_err();
+    let error = soon(rows_of(&client, "SELECT * FROM totals WHERE 1/0")).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Internal, "{error}");
     assert!(error.to_string().contains("division by zero") && !error.may_have_been_applied(), "{error}");
 }
@@ -114,10 +103,10 @@ async fn only_a_statement_that_reads_is_repeated_after_a_lost_response() {
     let published = Published::start(1).await;
     let client = published.client().await;
     published.state().lost.insert("ExecuteQuery".into(), 1);
-    assert_eq!(soon(client.execute_query("EXPLAIN SELECT 1")).await.unwrap().len(), 1);
+    assert_eq!(soon(rows_of(&client, "EXPLAIN SELECT 1")).await.unwrap().len(), 1);
     published.state().lost.insert("ExecuteQuery".into(), 100);
-    assert!(!soon(client.execute_query("EXPLAIN SELECT 1")).await.unwrap_err().may_have_been_applied());
-    assert!(soon(client.execute_query("DROP STREAM s")).await.unwrap_err().may_have_been_applied());
+    assert!(!soon(rows_of(&client, "EXPLAIN SELECT 1")).await.unwrap_err().may_have_been_applied());
+    assert!(soon(rows_of(&client, "DROP STREAM s")).await.unwrap_err().may_have_been_applied());
 }
 
 const READS: [&str; 6] = [
@@ -147,7 +136,7 @@ async fn every_form_of_a_read_is_retried_and_writes_are_sent_once() {
     for sql in READS.into_iter().chain(WRITES) {
         published.state().calls.clear();
         published.state().lost.insert("ExecuteQuery".into(), 1);
-        let error = soon(client.execute_query(sql)).await.unwrap_err();
+        let error = soon(client.execute_statement(sql, None)).await.unwrap_err();
         // The second attempt gets the refusal of an upstream server.
         let expected = if READS.contains(&sql) { (2, false) } else { (1, true) };
         assert_eq!(
@@ -159,41 +148,41 @@ async fn every_form_of_a_read_is_retried_and_writes_are_sent_once() {
 }
 
 #[simulated_test]
-async fn reads_outlast_the_request_timeout_and_writes_do_not() {
+async fn statements_outlast_the_request_timeout() {
     let published = Published::start(1).await;
     let client = published.builder().set("request_timeout_ms", 1000).unwrap().connect().await.unwrap();
     published.state().delays.insert("ExecuteQuery".into(), Duration::from_secs(3));
     let client = &client;
     let calls = READS.into_iter().chain(WRITES).map(|sql| async move {
-        let error = client.execute_query(sql).await.unwrap_err();
+        let error = client.execute_statement(sql, None).await.unwrap_err();
         // The refusal of an upstream server is `Internal`.
-        let expected = if READS.contains(&sql) { ErrorKind::Internal } else { ErrorKind::OutcomeUnknown };
-        assert_eq!(error.kind(), expected, "{sql}: {error}");
+        assert_eq!(error.kind(), ErrorKind::Internal, "{sql}: {error}");
     });
     soon(futures::future::join_all(calls)).await;
 }
 
 #[simulated_test]
-async fn the_statement_timeout_extends_every_write_but_a_plain_insert() {
+async fn a_write_has_two_minutes_or_the_statement_timeout() {
     let published = Published::start(1).await;
-    published.state().delays.insert("ExecuteQuery".into(), Duration::from_secs(40));
-    let error = published.client().await.execute_query(SQL).await.unwrap_err().to_string();
-    assert!(error.contains("within 5s") && error.contains("statement_timeout_ms"), "{error}");
-    let client = published.builder().statement_timeout(Duration::from_secs(60)).unwrap();
+    published.state().delays.insert("ExecuteQuery".into(), Duration::from_secs(150));
+    let error = rows_of(&published.client().await, SQL).await.unwrap_err().to_string();
+    assert!(error.contains("within 120s") && error.contains("statement_timeout_ms"), "{error}");
+    let client = published.builder().statement_timeout(Duration::from_secs(180)).unwrap();
     let client = client.connect().await.unwrap();
-    let kind = async |sql| client.execute_query(sql).await.unwrap_err().kind();
-    // The refusal of an upstream server is `Internal`.
-    assert_eq!(tokio::join!(kind(SQL), kind("TRUNCATE t")), (ErrorKind::Internal, ErrorKind::Internal));
-    assert_eq!(kind("INSERT INTO s VALUES (1)").await, ErrorKind::OutcomeUnknown);
+    for sql in [SQL, "TRUNCATE t", "INSERT INTO s VALUES (1)"] {
+        // The refusal of an upstream server is `Internal`.
+        assert_eq!(rows_of(&client, sql).await.unwrap_err().kind(), ErrorKind::Internal, "{sql}");
+    }
 }
 
 #[simulated_test]
-async fn an_earlier_server_gets_a_statement_without_wait_but_never_without_strict() {
+async fn an_upstream_server_gets_each_statement_without_parameters() {
     let published = Published::start(1).await;
     let client = published.client().await;
-    for (strict, expected) in [(true, (ErrorKind::Unimplemented, 0)), (false, (ErrorKind::Internal, 1))] {
-        let options = StatementOptions { wait: true, strict, timeout: None };
-        let error = client.execute_statement("DELETE FROM t WHERE k = 1", options).await.unwrap_err();
-        assert_eq!((error.kind(), published.nodes_of("ExecuteQuery").len()), expected, "{error}");
+    let unbound = client.execute("DELETE FROM t WHERE k = $1", (1,)).await.unwrap_err();
+    assert_eq!((unbound.kind(), unbound.may_have_been_applied()), (ErrorKind::Unimplemented, false));
+    for sql in ["DELETE FROM t WHERE k = 1", SQL] {
+        assert_eq!(rows_of(&client, sql).await.unwrap_err().message(), "DiscardedMethod");
     }
+    assert_eq!(published.nodes_of("ExecuteQuery").len(), 2);
 }

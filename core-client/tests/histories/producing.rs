@@ -1,7 +1,5 @@
 //! The producers of a round, which use every append method and record the results.
 
-#![allow(deprecated, reason = "programs use the earlier ways to append")]
-
 use super::plan::{Plan, ProducerPlan};
 use futures::FutureExt as _;
 use hstream_testkit::{
@@ -171,7 +169,7 @@ impl Caller {
                 0..=5 => self.append(false).await,
                 6..=10 => self.append_many(false).await,
                 11 | 12 => self.try_append(),
-                13..=15 => self.try_append_many(),
+                13..=15 => self.append_now(),
                 16 => self.append_and_think_better_of_it(),
                 17 => self.append_and_forget().await,
                 18 => {
@@ -285,7 +283,7 @@ impl Caller {
         }
     }
 
-    fn try_append_many(&mut self) {
+    fn append_now(&mut self) {
         let (numbers, batch) = self.batch();
         let ledger = self.ledger.clone();
         ledger.open.fetch_add(1, Ordering::AcqRel);
@@ -294,10 +292,9 @@ impl Caller {
             ledger.record_results(&reported, &outcome);
             ledger.open.fetch_sub(1, Ordering::AcqRel);
         });
-        match self.producer.try_append_many(batch, done) {
+        match hstreamdb::bindings::append_now(&self.producer, &batch, done) {
             Ok(()) => self.accept(numbers.len()),
-            Err((error, batch, _)) => {
-                assert_eq!(batch.len(), numbers.len(), "the batch comes back whole");
+            Err((error, _)) => {
                 self.ledger.open.fetch_sub(1, Ordering::AcqRel);
                 numbers.iter().for_each(|number| self.refused(*number, &error));
             }

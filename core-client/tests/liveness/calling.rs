@@ -91,6 +91,6 @@ async fn a_long_statement_ends_after_the_request_timeout_on_a_silent_node() {
     let client = builder.url(format!("hstream://{}", world.members[0].address())).connect().await.unwrap();
     world.silence();
     let started = tokio::time::Instant::now();
-    let error = client.execute_query("TRUNCATE t").await.unwrap_err();
+    let error = client.execute("TRUNCATE t", ()).await.unwrap_err();
     assert_eq!((error.kind(), started.elapsed().as_secs()), (ErrorKind::OutcomeUnknown, 5), "{error}");
 }

@@ -1,7 +1,7 @@
 //! Appends to streams and tables with declared columns.
 
 use crate::logs::Written;
-use crate::node_under_test::{TestNode, client_builder, soon};
+use crate::node_under_test::{TestNode, soon};
 use futures::future::join_all;
 use hstream_testkit::{HANG_TIMEOUT, eventually, simulated_test};
 use hstreamdb::{
@@ -12,11 +12,11 @@ use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::{sync::oneshot, time::sleep};
 
-/// Starts a node, and runs a statement with a client that has the edition.
+/// Starts a node, and runs a statement.
 async fn start(sql: &str) -> (TestNode, Client) {
     let node = TestNode::start().await;
-    let client = client_builder().url(format!("hstream://{}", node.address())).edition(2027).await.unwrap();
-    client.execute_query(sql).await.unwrap();
+    let client = node.client().await;
+    client.execute(sql, ()).await.unwrap();
     (node, client)
 }
 
@@ -98,14 +98,14 @@ async fn records_that_fit_altered_columns_pass_at_once_and_in_order() {
     let (_node, client) = start("CREATE STREAM s (qty INT);").await;
     let producer = client.producer("s").await.unwrap();
     client.append("s", qty(1)).await.unwrap();
-    client.execute_query("ALTER STREAM s ALTER COLUMN qty TYPE TEXT;").await.unwrap();
+    client.execute("ALTER STREAM s ALTER COLUMN qty TYPE TEXT;", ()).await.unwrap();
     let posts = join_all([qty("x"), qty(2)].map(|record| post(&producer, vec![record]))).await;
     assert!(posts.iter().all(Result::is_ok), "{posts:?}");
     client.append("s", qty("y")).await.unwrap();
     assert_eq!(stored(&client).await, json!([1, "x", 2, "y"]));
 
-    client.execute_query("DROP STREAM s;").await.unwrap();
-    client.execute_query("CREATE STREAM s (qty INT);").await.unwrap();
+    client.execute("DROP STREAM s;", ()).await.unwrap();
+    client.execute("CREATE STREAM s (qty INT);", ()).await.unwrap();
     assert_refused(client.append("s", qty("x")).await.unwrap_err(), "the record");
 }
 
@@ -114,7 +114,7 @@ async fn busy_and_idle_producers_notice_a_new_declaration() {
     let (_node, client) = start("CREATE STREAM s;").await;
     let (busy, idle) = (client.producer("s").await.unwrap(), client.producer("s").await.unwrap());
     post(&busy, vec![qty("x"), Record::raw("opaque")]).await.unwrap();
-    client.execute_query("ALTER STREAM s ADD COLUMN qty INT;").await.unwrap();
+    client.execute("ALTER STREAM s ADD COLUMN qty INT;", ()).await.unwrap();
     for _ in 0..12 {
         sleep(Duration::from_secs(1)).await;
         post(&busy, vec![qty(1)]).await.unwrap();
@@ -137,13 +137,12 @@ async fn converted_records_keep_their_idempotency_keys() {
 }
 
 #[tokio::test]
-async fn without_the_edition_misfits_are_stored_with_one_warning() {
+async fn with_the_action_warn_misfits_are_stored_with_one_warning() {
     let (written, _listening) = Written::capture();
     let warnings =
         || written.lines().into_iter().filter(|line| line.contains("column qty")).collect::<Vec<_>>();
-    let (node, client) = start("CREATE STREAM s (qty INT);").await;
-    let plain = node.client().await;
-    let producer = plain.producer("s").await.unwrap();
+    let (_node, client) = start("CREATE STREAM s (qty INT);").await;
+    let producer = client.producer("s").on_misfit(OnMisfit::Warn).await.unwrap();
     post(&producer, vec![qty(1), qty("secret")]).await.unwrap();
     eventually("the warning", HANG_TIMEOUT, || async { warnings().pop() }).await;
     post(&producer, vec![qty("x")]).await.unwrap();

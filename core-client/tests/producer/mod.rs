@@ -1,7 +1,5 @@
 //! Tests of producers against a real node, some through a proxy that drops responses.
 
-#![allow(deprecated, reason = "programs use the earlier ways to append")]
-
 mod declared;
 
 use crate::node_under_test::{TestNode, client_builder, connect_to, soon};
@@ -10,7 +8,8 @@ use hstream_server::node::{Node, NodeConfig};
 use hstream_testkit::{Ending, Flow, HANG_TIMEOUT, Link, Way, free_port, simulated_test};
 use hstreamdb::{
     Client, Compression, ErrorKind, Offset, PayloadKind, Producer, Record, RecordBatch, RecordId,
-    StreamOptions, bindings::AppendOptions,
+    StreamOptions,
+    bindings::{AppendOptions, append_batch, append_now, upstream_client},
 };
 use hstreamdb_proto::api::{
     AdminCommandResponse, AppendResponse, ListShardsResponse, LookupShardResponse, ServerNode, Shard,
@@ -253,7 +252,7 @@ async fn closing_the_client_flushes_its_producers() {
     }
     let to = reported.clone();
     let done = Box::new(move |outcome: hstreamdb::AppendOutcome| to.lock().unwrap().push(outcome));
-    assert!(producer.try_append_many(batch, done).is_ok());
+    assert!(append_now(&producer, &batch, done).is_ok());
     soon(client.close(HANG_TIMEOUT)).await.unwrap();
     let outcomes = std::mem::take(&mut *reported.lock().unwrap());
     assert_eq!(outcomes.len(), 1, "the completion is called once");
@@ -273,14 +272,14 @@ async fn one_append_call_is_one_batch_in_every_compression() {
         let options = AppendOptions::new().compression(compression).compression_level(1);
         let mut batch = RecordBatch::default();
         (0..500).for_each(|number| batch.push("k", format!("{number:0>100}").as_bytes()));
-        let outcome = soon(client.append_batch_with("s", batch, options)).await.unwrap();
+        let outcome = soon(append_batch(&client, "s", batch, options)).await.unwrap();
         let ids = outcome.into_result().unwrap();
         let index = |id: &RecordId| (id.shard_id, id.batch_id);
         assert!(ids.iter().all(|id| index(id) == index(&ids[0])), "{compression:?}");
     }
     let levels =
         AppendOptions::new().set("compression", "gzip").unwrap().set("compression_level", 12).unwrap();
-    let error = soon(client.append_batch_with("s", RecordBatch::default(), levels)).await.unwrap_err();
+    let error = soon(append_batch(&client, "s", RecordBatch::default(), levels)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::InvalidArgument, "{error}");
     let error = AppendOptions::new().set("batch_max_records", 1).unwrap_err();
     assert!(error.to_string().contains("compression_level"), "{error}");
@@ -423,13 +422,10 @@ async fn without_deduplication_only_refused_streams_are_retried() {
 async fn the_first_append_to_a_stream_outlasts_an_outage_within_its_limits() {
     let mut node = TestNode::start().await;
     node.stream("s", 1).await;
-    let released = node.client().await;
-    let builder =
-        crate::node_under_test::client_builder().url(format!("hstream://{}", node.address())).edition(2027);
-    let client = builder.set("retry_max_ms", 300).unwrap().await.unwrap();
+    let client = node.client().await;
     node.stop().await;
     let started = tokio::time::Instant::now();
-    released.append("s", Record::raw("lost")).await.unwrap_err();
+    upstream_client(&client).append("s", Record::raw("lost")).await.unwrap_err();
     assert!(started.elapsed() < Duration::from_secs(2));
     let options = AppendOptions::new();
     for (options, seconds) in [
@@ -438,7 +434,7 @@ async fn the_first_append_to_a_stream_outlasts_an_outage_within_its_limits() {
         (options.retry_max_attempts(2), 0..=1),
     ] {
         let (started, batch) = (tokio::time::Instant::now(), RecordBatch::from_iter([Record::raw("lost")]));
-        let error = client.append_batch_with("s", batch, options).await.unwrap_err();
+        let error = append_batch(&client, "s", batch, options).await.unwrap_err();
         assert_eq!((error.kind(), error.may_have_been_applied()), (ErrorKind::Unavailable, false), "{error}");
         assert!(seconds.contains(&started.elapsed().as_secs()), "{error}");
     }

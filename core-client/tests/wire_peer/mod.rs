@@ -3,7 +3,7 @@
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use hstream_testkit::net;
-use hstreamdb_proto::api;
+use hstreamdb_proto::{api, metadata::CAPABILITIES};
 use prost::Message as _;
 use std::{
     net::SocketAddr,
@@ -41,6 +41,14 @@ type Answers = Arc<dyn Fn(&str) -> Reply + Send + Sync>;
 impl WirePeer {
     /// Starts a peer that describes itself as a one-node cluster and responds to other calls with `answers`.
     pub async fn start(answers: impl Fn(&str) -> Reply + Send + Sync + 'static) -> WirePeer {
+        WirePeer::announcing(None, answers).await
+    }
+
+    /// Like [`start`](Self::start), with a list of capabilities in each response.
+    pub async fn announcing(
+        capabilities: Option<&'static str>,
+        answers: impl Fn(&str) -> Reply + Send + Sync + 'static,
+    ) -> WirePeer {
         let mut listener = net::Listener::bind(0).unwrap();
         let address = listener.address();
         let seen = Arc::<Mutex<Vec<Seen>>>::default();
@@ -51,7 +59,7 @@ impl WirePeer {
         let record = seen.clone();
         tokio::spawn(async move {
             while let Ok(stream) = listener.accept().await {
-                tokio::spawn(serve(stream, answers.clone(), record.clone()));
+                tokio::spawn(serve(stream, capabilities, answers.clone(), record.clone()));
             }
         });
         WirePeer { address, seen }
@@ -73,7 +81,12 @@ fn alone(address: SocketAddr) -> Vec<u8> {
     api::DescribeClusterResponse { server_nodes: vec![node], ..Default::default() }.encode_to_vec()
 }
 
-async fn serve(stream: net::Stream, answers: Answers, seen: Arc<Mutex<Vec<Seen>>>) {
+async fn serve(
+    stream: net::Stream,
+    capabilities: Option<&'static str>,
+    answers: Answers,
+    seen: Arc<Mutex<Vec<Seen>>>,
+) {
     let Ok(mut connection) = h2::server::handshake(stream).await else { return };
     while let Some(Ok((request, respond))) = connection.accept().await {
         let method = request.uri().path().rsplit('/').next().unwrap_or_default().to_owned();
@@ -85,7 +98,7 @@ async fn serve(stream: net::Stream, answers: Answers, seen: Arc<Mutex<Vec<Seen>>
         let reply = answers(&method);
         let seen = seen.clone();
         tokio::spawn(async move {
-            if let Some(reason) = answer(request, respond, reply).await {
+            if let Some(reason) = answer(request, respond, capabilities, reply).await {
                 seen.lock().unwrap()[index].reset = Some(reason);
             }
         });
@@ -96,13 +109,17 @@ async fn serve(stream: net::Stream, answers: Answers, seen: Arc<Mutex<Vec<Seen>>
 async fn answer(
     request: http::Request<h2::RecvStream>,
     mut respond: h2::server::SendResponse<Bytes>,
+    capabilities: Option<&'static str>,
     reply: Reply,
 ) -> Option<h2::Reason> {
     let mut body = request.into_body();
     while let Some(Ok(data)) = body.data().await {
         let _ = body.flow_control().release_capacity(data.len());
     }
-    let head = http::Response::builder().header("content-type", "application/grpc").body(()).unwrap();
+    let mut head = http::Response::builder().header("content-type", "application/grpc").body(()).unwrap();
+    if let Some(list) = capabilities {
+        head.headers_mut().insert(CAPABILITIES, http::HeaderValue::from_static(list));
+    }
     match reply {
         Reply::Reset(reason) => {
             respond.send_reset(reason);

@@ -12,7 +12,7 @@ main([Url, Rate, Size, Seconds]) ->
     load(Url, list_to_integer(Rate) div ?TICKS, list_to_integer(Size), list_to_integer(Seconds) * ?TICKS).
 
 load(Url, Each, Size, Ticks) ->
-    {ok, Client} = hstreamdb:connect(Url, #{edition => 2028}),
+    {ok, Client} = hstreamdb:connect(Url),
     Stream = "load-" ++ integer_to_list(erlang:system_time()),
     %% A retention of one minute limits disk use.
     ok = hstreamdb:create_stream(Client, Stream, #{backlog_duration_secs => 60}),

@@ -20,7 +20,7 @@
 main([Url, Records]) ->
     Codecs = [{"", structured()}, {"json_", json()}, {"codec_", codec()}, {"library_", library()}],
     Count = list_to_integer(Records),
-    {ok, Client} = hstreamdb:connect(Url, #{edition => 2028}),
+    {ok, Client} = hstreamdb:connect(Url),
     _ = works(Url, Client, Codecs, min(Count, ?WARM_UP)),
     Results = works(Url, Client, Codecs, Count),
     ok = hstreamdb:close(Client, ?WAIT_MS),

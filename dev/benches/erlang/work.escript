@@ -21,7 +21,7 @@ work(Url, Count, Size) ->
     %% A persistent term is outside the process heaps. On a heap, a binary of this size would force full collections.
     persistent_term:put(payloads, <<<<(payload(Number, Size))/binary>> || Number <- lists:seq(0, Count - 1)>>),
     Payloads = persistent_term:get(payloads),
-    {ok, Client} = hstreamdb:connect(Url, #{edition => 2028}),
+    {ok, Client} = hstreamdb:connect(Url),
     Stream = "erlang-" ++ integer_to_list(erlang:system_time()),
     ok = hstreamdb:create_stream(Client, Stream),
     ok = hstreamdb:create_subscription(Client, Stream, Stream),

@@ -15,7 +15,7 @@
 
 main([Way, Url, Stream, Records]) ->
     Count = list_to_integer(Records),
-    {ok, Client} = hstreamdb:connect(Url, #{edition => 2028}),
+    {ok, Client} = hstreamdb:connect(Url),
     Subscription = "erlang-" ++ integer_to_list(erlang:system_time()),
     ok = hstreamdb:create_subscription(Client, Subscription, Stream, #{max_unacked_records => ?WINDOW}),
     Seen = atomics:new(Count, []),

@@ -12,7 +12,7 @@ const [home, url, ...numbers] = process.argv.slice(2)
 const [total, size] = numbers.map(Number)
 const { connect } = await import(pathToFileURL(home))
 const records = payloads(total, size)
-const client = await connect(url, { edition: 2028 })
+const client = await connect(url)
 const found = {}
 
 async function run(way, count) {

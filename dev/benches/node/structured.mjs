@@ -8,7 +8,7 @@ import { measure } from './work.mjs'
 
 const [home, url, count] = process.argv.slice(2)
 const { connect } = await import(pathToFileURL(home))
-const client = await connect(url, { edition: 2028 })
+const client = await connect(url)
 
 const { z } = createRequire(pathToFileURL(home))('zod')
 const Order = z.object({

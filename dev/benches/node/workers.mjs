@@ -6,7 +6,7 @@ import { Tally, WORKERS_WINDOW, measure } from './work.mjs'
 const [home, url, stream, records] = process.argv.slice(2)
 const count = Number(records)
 const { connect } = await import(pathToFileURL(home))
-const client = await connect(url, { edition: 2028 })
+const client = await connect(url)
 const subscription = `node-${Date.now()}`
 await client.createSubscription(subscription, stream, { maxUnackedRecords: WORKERS_WINDOW })
 

@@ -66,7 +66,7 @@ def round_trip(client: Any, values: List[Any], codec: Any) -> float:
 
 
 def main(url: str, count: str) -> None:
-    with hstreamdb.sync.connect(url, edition=2028) as client:
+    with hstreamdb.sync.connect(url) as client:
         for model in Constraints, DecimalAndTime, Validator, UntaggedUnion:
             values = [model(**order) for order in orders(int(count))]
             codecs = {"pydantic": None, "JsonCodec": hstreamdb.JsonCodec(model), "default": model}

@@ -83,7 +83,7 @@ def measure(client: Any, frame: pl.DataFrame, dumps: Any, loads: Any) -> Dict[st
 def main(url: str, count: str) -> None:
     frame = pl.DataFrame(orders(int(count)))
     dumps, loads = fastest_json()
-    with hstreamdb.sync.connect(url, edition=2028) as client:
+    with hstreamdb.sync.connect(url) as client:
         measure(client, frame.head(WARM_UP), dumps, loads)
         report(**measure(client, frame, dumps, loads))
 

@@ -14,7 +14,7 @@ WINDOW = 100
 
 async def main(port, count, size, singles=500):
     records = [payload(number, size) for number in range(count)]
-    async with hstreamdb.connect("hstream://127.0.0.1:%d" % port, edition=2028) as client:
+    async with hstreamdb.connect("hstream://127.0.0.1:%d" % port) as client:
         stream = "bench-" + uuid.uuid4().hex
         await client.create_stream(stream)
         await client.create_subscription("sub-" + stream, stream)

@@ -75,7 +75,7 @@ async def page(client: hstreamdb.Client) -> Dict[str, float]:
 
 
 async def main(step: str, url: str) -> None:
-    async with hstreamdb.connect(url, edition=2028) as client:
+    async with hstreamdb.connect(url) as client:
         print(json.dumps(await {"outage": outage, "page": page}[step](client)))
 
 

@@ -10,7 +10,7 @@ from job_load import POSTPONE_SECONDS, Jobs, Workload, main
 
 async def append(address: str, stream: str, load: Workload) -> None:
     options = {"batch_max_records": 1, "max_inflight_per_shard": 32} if load.singly else {}
-    async with hstreamdb.connect("hstream://" + address, edition=2028) as client:
+    async with hstreamdb.connect("hstream://" + address) as client:
         await client.create_stream(stream)
         async with client.producer(stream, **options) as producer:
             records = enumerate(load.payloads())
@@ -36,7 +36,7 @@ async def consume(address: str, via: str, stream: str, load: Workload) -> Jobs:
             await consumer.run_records(handle, concurrency=load.concurrency, on_error="stop")
 
     clients = [
-        await hstreamdb.connect("hstream://" + via, edition=2028, host_mapping={address: via})
+        await hstreamdb.connect("hstream://" + via, host_mapping={address: via})
         for _ in range(load.workers)
     ]
     admin, name = clients[0], "s" + uuid.uuid4().hex

@@ -111,7 +111,7 @@ def main(url: str, count: str) -> None:
         ),
     }
     clocks = {}
-    with hstreamdb.sync.connect(url, edition=2028) as client:
+    with hstreamdb.sync.connect(url) as client:
         for prefix, functions in formats.items():
             measure(client, records[:WARM_UP], *functions)
             clocks.update({prefix + work: clock for work, clock in measure(client, records, *functions).items()})

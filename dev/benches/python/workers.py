@@ -19,7 +19,7 @@ def run_sync(url: str, subscription: str, tally: Tally, clock: Clock) -> None:
         if tally.add(record.payload):
             consumer.stop()
 
-    with hstreamdb.sync.connect(url, edition=2028) as client, clock, client.consumer(subscription) as consumer:
+    with hstreamdb.sync.connect(url) as client, clock, client.consumer(subscription) as consumer:
         consumer.run_records(handle, on_error="stop")
         check(consumer.stop())
 
@@ -29,7 +29,7 @@ async def run_asyncio(url: str, subscription: str, tally: Tally, clock: Clock) -
         if tally.add(record.payload):
             await consumer.stop()
 
-    async with hstreamdb.connect(url, edition=2028) as client:
+    async with hstreamdb.connect(url) as client:
         with clock:
             async with client.consumer(subscription) as consumer:
                 await consumer.run_records(handle, on_error="stop")
@@ -38,7 +38,7 @@ async def run_asyncio(url: str, subscription: str, tally: Tally, clock: Clock) -
 
 def main(api: str, url: str, stream: str, count: int) -> None:
     subscription, tally, clock = "python-" + uuid.uuid4().hex, Tally(count), Clock(count)
-    with hstreamdb.sync.connect(url, edition=2028) as admin:
+    with hstreamdb.sync.connect(url) as admin:
         admin.create_subscription(subscription, stream, max_unacked_records=WORKERS_WINDOW)
         if api == "sync":
             run_sync(url, subscription, tally, clock)

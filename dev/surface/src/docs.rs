@@ -2,7 +2,6 @@
 //! option).
 
 use crate::{
-    editions::default_of,
     node::POLLED,
     option_groups::{group, of_scope},
     output::GeneratedFile,
@@ -21,7 +20,7 @@ Management calls create, inspect and delete streams, subscriptions and other res
 ```python
 import hstreamdb.sync
 
-with hstreamdb.sync.connect(\"hstream://127.0.0.1:6570\", edition=2028) as client:
+with hstreamdb.sync.connect(\"hstream://127.0.0.1:6570\") as client:
     client.create_stream(\"payments\", shard_count=4)
     print(len(client.list_shards(\"payments\")), \"shards\")
     client.delete_stream(\"payments\", timeout=10)
@@ -35,8 +34,8 @@ several named arguments takes an options type. The options of [streams](options.
 [readers](options.md#reader) have their own page.
 
 Any call can fail with `Unavailable`, `Timeout` or `Closed`, in addition to the errors in its row. `OutcomeUnknown` means that the server may have applied
-the change, and that the client has not retried it. `Unimplemented` means that the server lacks the call, as an [upstream server](../../compatibility/upstream/servers.md) or an
-[older release](../../compatibility/older-servers.md#clients-with-older-servers) may. Each call takes [its own timeout](connecting.md#per-call-timeouts).
+the change, and that the client has not retried it. `Unimplemented` means that the server lacks the call, as an [upstream server](../../compatibility/upstream/servers.md) may.
+Each call takes [its own timeout](connecting.md#per-call-timeouts).
 ";
 
 pub fn files() -> Vec<GeneratedFile> {
@@ -78,7 +77,7 @@ const OPTIONS_HEAD: &str = "\
 # Options
 
 Options have the same names, units and defaults in every language. A client rejects unknown names and out-of-range values.
-Most programs need only an [edition](editions.md). Tuning options adjust timeouts, buffers and retries. Compatibility options serve older programs and servers.
+Most programs need few of them. Tuning options adjust timeouts, buffers and retries. Compatibility options serve upstream programs and servers.
 
 | Language | Example |
 | --- | --- |
@@ -127,7 +126,8 @@ fn all_options() -> String {
                 }
                 page.push_str("\n| Option | Values | Default | Description |\n| --- | --- | --- | --- |\n");
             }
-            let default = default_of(option, |value| format!("`{value}`"));
+            let default =
+                if option.default.is_empty() { String::new() } else { format!("`{}`", option.default) };
             let _ = writeln!(
                 page,
                 "| `{}` | {} | {default} | {} |",
@@ -145,7 +145,6 @@ fn values(option: &OptionSpec) -> String {
     const LARGE: i64 = u16::MAX as i64 * 2;
     match option.kind {
         OptionKind::Bool => "true, false".into(),
-        OptionKind::Integer { .. } if option.name == "edition" => "a year".into(),
         OptionKind::Integer { min, max } => {
             let range = if max > LARGE { format!("{min} or more") } else { format!("{min} to {max}") };
             format!("{range} {}", option.unit).trim_end().into()
@@ -157,7 +156,6 @@ fn values(option: &OptionSpec) -> String {
             words.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>().join(", ")
         }
         OptionKind::TextMap => "map of text".into(),
-        OptionKind::TextList => "list of text".into(),
     }
 }
 

@@ -1,7 +1,6 @@
 //! Generates the Erlang management calls, with their specs, documentation and result types.
 
 use crate::{
-    editions::default_of,
     output::GeneratedFile,
     text::{lines, wrap},
 };
@@ -16,7 +15,7 @@ const WIDTH: usize = 115;
 /// Maximum width of a line of code.
 const MAX_LINE_WIDTH: usize = 120;
 
-/// A result that differs from the core's table, for compatibility with earlier releases.
+/// A result that differs from the core's table, as programs expect it in Erlang.
 enum Answer {
     /// `ok` instead of the created resource.
     Created,
@@ -125,7 +124,7 @@ fn function(call: &CallSpec) -> String {
 fn documentation(call: &CallSpec, answer: Option<&Answer>) -> String {
     let text = lines(call.doc).join(" ");
     let text = match answer {
-        Some(Answer::Created) => text.replace(" and returns it", ""),
+        Some(Answer::Created) => text.replace(", and returns it", "").replace(" and returns it", ""),
         Some(Answer::Field(name)) => format!("{text} Returns the `{name}` of each."),
         None => text,
     };
@@ -134,7 +133,7 @@ fn documentation(call: &CallSpec, answer: Option<&Answer>) -> String {
     let options: Vec<_> = match scope(call) {
         Some(scope) => {
             let rows = option_table().iter().filter(|row| row.scope == scope);
-            rows.map(|row| with_default(row.name, &default_of(row, str::to_owned))).collect()
+            rows.map(|row| with_default(row.name, row.default)).collect()
         }
         None => named.map(|argument| with_default(argument.name, argument.default)).collect(),
     };
@@ -219,7 +218,6 @@ fn argument_type(kind: ArgumentKind) -> &'static str {
         ArgumentKind::RecordIds => "[#record_id{}]",
         ArgumentKind::Seconds => "[number()]",
         ArgumentKind::Json => "text() | map()",
-        ArgumentKind::Parameters => "parameters()",
         _ => "map()",
     }
 }

@@ -4,7 +4,6 @@
 #![forbid(unsafe_code)]
 
 mod docs;
-mod editions;
 mod erlang;
 mod node;
 mod option_groups;
@@ -34,7 +33,7 @@ fn main() -> Result<()> {
         node::files(),
         python::files(),
         readmes::files(root)?,
-        vec![editions::file(), python_options::file(), python_docstrings::file(root)?],
+        vec![python_options::file(), python_docstrings::file(root)?],
     ];
     // One failure does not stop the other files.
     let problems: Vec<_> = all

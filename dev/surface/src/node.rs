@@ -1,9 +1,7 @@
 //! Generates the TypeScript class of management calls and the interfaces of their results and of all options.
 
-use crate::python::has_rows;
 use crate::{
-    editions::default_of,
-    option_groups::{group, of_scope},
+    option_groups::{group, of_scope, unlisted},
     output::GeneratedFile,
     text::{camel, lines, respell, wrap},
 };
@@ -26,8 +24,6 @@ const INTERFACES: &[(OptionScope, &str, &str)] = &[
     (OptionScope::Handler, "HandlerOptions", "Options of `consumer.run` and `consumer.runRecords`."),
     (OptionScope::Reader, "ReaderOptions", "Options of the readers."),
 ];
-/// Options that the client sets itself or takes as a separate argument.
-const HIDDEN: &[&str] = &["url", "user_agent_lang"];
 /// The reader options that apply to a polled reader.
 pub const POLLED: &[&str] = &["from", "timeout_ms", "reader_id"];
 
@@ -54,7 +50,6 @@ const CALLS_HEAD: &str = "\
 /** Management calls. */
 import { Emitter, type ClientEvents } from './events.js'
 import type { Offset, PolledReaderOptions, StreamOptions, SubscriptionOptions } from './options.js'
-import type { QueryParameters } from './parameters.js'
 import type { RecordId } from './record-id.js'
 ";
 
@@ -78,9 +73,6 @@ const CLASS_HEAD: &str = "
 export abstract class Calls extends Emitter<ClientEvents> {
   /** Runs a call from the core's table. `scope` names the additional options in `last`. @internal */
   protected abstract call<T>(name: string, placed: object, last: object | undefined, scope?: string): Promise<T>
-
-  /** Like `call`, for rows with type labels. @internal */
-  protected abstract callForRows(name: string, placed: object, last: object | undefined): Promise<Row[]>
 ";
 
 fn resources() -> String {
@@ -151,9 +143,6 @@ pub fn structs() -> Vec<&'static StructSpec> {
 
 fn method(file: &mut String, call: &CallSpec) {
     let mut doc = call.doc.trim_end().to_owned();
-    if has_rows(call) {
-        doc.push_str("\n\n With an edition or `native: true`, the rows have numbers, `Date` and other native values instead of labels.");
-    }
     if !call.errors.is_empty() {
         let errors: Vec<_> = call
             .errors
@@ -170,9 +159,8 @@ fn method(file: &mut String, call: &CallSpec) {
         _ => None,
     });
     let placed: Vec<_> = call.arguments.iter().filter(|argument| !argument.is_named).collect();
-    let mut named: Vec<_> =
+    let named: Vec<_> =
         call.arguments.iter().filter(|argument| argument.is_named).map(named_member).collect();
-    named.extend(has_rows(call).then(|| "native?: boolean | undefined".to_owned()));
     let last = match scope {
         // A reader's `timeoutMs` is how long a read waits, not a limit for the call.
         Some(OptionScope::Reader) => "PolledReaderOptions & Pick<CallOptions, 'signal'>".to_owned(),
@@ -202,8 +190,7 @@ fn method(file: &mut String, call: &CallSpec) {
         .collect();
     let members = if members.is_empty() { "{}".to_owned() } else { format!("{{ {} }}", members.join(", ")) };
     let scope = scope.map(|scope| format!(", '{}'", scope.name())).unwrap_or_default();
-    let method = if has_rows(call) { "callForRows" } else { "call" };
-    let _ = writeln!(file, "    return this.{method}('{}', {members}, options{scope})\n  }}", call.name);
+    let _ = writeln!(file, "    return this.call('{}', {members}, options{scope})\n  }}", call.name);
 }
 
 fn parameter(argument: &ArgumentSpec) -> String {
@@ -242,7 +229,6 @@ fn taken(kind: ArgumentKind) -> String {
         ArgumentKind::RecordIds => "readonly (RecordId | string)[]".into(),
         ArgumentKind::Seconds => "readonly number[]".into(),
         ArgumentKind::Json => "string | Readonly<Row>".into(),
-        ArgumentKind::Parameters => "QueryParameters".into(),
         ArgumentKind::Options(scope) => interface(scope).into(),
         ArgumentKind::Struct(spec) => spec.name.into(),
         other => panic!("{other:?} has no type in TypeScript yet"),
@@ -286,11 +272,16 @@ fn options() -> String {
     for (scope, name, doc) in INTERFACES {
         let _ = writeln!(file, "\n/** {doc} */\nexport interface {name} {{");
         for row in of_scope(*scope) {
-            if *scope == OptionScope::Client && HIDDEN.contains(&row.name) {
+            // It is an argument of `connect`.
+            if row.name == "url" {
                 continue;
             }
             comment(&mut file, "  ", &option_doc(row));
             let _ = writeln!(file, "  {}?: {} | undefined", camel(row.name), option_type(row));
+        }
+        for row in unlisted(*scope) {
+            let _ =
+                writeln!(file, "  /** @hidden */\n  {}?: {} | undefined", camel(row.name), option_type(row));
         }
         file.push_str("}\n");
     }
@@ -315,9 +306,8 @@ fn option_doc(row: &OptionSpec) -> String {
     if !row.unit.is_empty() {
         let _ = write!(doc, " Unit: {}.", row.unit);
     }
-    let default = default_of(row, str::to_owned);
-    if !default.is_empty() {
-        let _ = write!(doc, " Default: {default}.");
+    if !row.default.is_empty() {
+        let _ = write!(doc, " Default: {}.", row.default);
     }
     doc
 }
@@ -335,7 +325,6 @@ fn option_type(row: &OptionSpec) -> String {
         OptionKind::Bytes => "string | Uint8Array".into(),
         OptionKind::Choice(words) => union(words),
         OptionKind::TextMap => "Record<string, string>".into(),
-        OptionKind::TextList => "string[]".into(),
     }
 }
 

@@ -24,7 +24,6 @@ const TUNING: Names = &[
             "max_receive_bytes",
             "channels_per_node",
             "http2_keepalive_ms",
-            "user_agent_lang",
         ],
     ),
     (Subscription, &["max_unacked_records"]),
@@ -66,10 +65,11 @@ const TUNING: Names = &[
             "retry_base_ms",
             "retry_max_ms",
             "max_ack_extension_ms",
-            "cancel_overdue",
             "max_overdue_ms",
             "max_overdue_handlers",
             "rerun_abandoned",
+            "on_unreadable",
+            "stop_waits_for_calls",
             "stop_timeout_ms",
         ],
     ),
@@ -77,13 +77,15 @@ const TUNING: Names = &[
 ];
 
 const COMPATIBILITY: Names = &[
-    (Client, &["urls", "hosts", "tls", "native", "reconnect_after_fork", "retry_first_append", "retry_open"]),
     (Subscription, &["redeliver_on_disconnect"]),
-    (Producer, &["allow_duplicates", "flush_at_exit"]),
-    (Consumer, &["subscription_span_names", "redeliver_on_lease_end"]),
-    (Handler, &["expect", "on_unreadable", "stop_lets_jobs_finish", "stop_waits_for_calls"]),
+    (Producer, &["allow_duplicates"]),
     (Reader, &["reader_id"]),
 ];
+
+/// Returns the options of a scope that a program may pass, but that no page names.
+pub fn unlisted(scope: OptionScope) -> impl Iterator<Item = &'static OptionSpec> {
+    option_table().iter().filter(move |option| option.scope == scope && !option.is_listed())
+}
 
 /// Returns the heading of an option's group, or `None` for an everyday option.
 pub fn group(option: &OptionSpec) -> Option<&'static str> {
@@ -96,7 +98,8 @@ pub fn group(option: &OptionSpec) -> Option<&'static str> {
 /// Returns the options of a scope: the everyday ones, then those for tuning, then those for compatibility.
 pub fn of_scope(scope: OptionScope) -> impl Iterator<Item = &'static OptionSpec> {
     [None, Some("Tuning"), Some("Compatibility")].into_iter().flat_map(move |heading| {
-        option_table().iter().filter(move |option| option.scope == scope && group(option) == heading)
+        let listed = option_table().iter().filter(|option| option.is_listed());
+        listed.filter(move |option| option.scope == scope && group(option) == heading)
     })
 }
 

@@ -1,7 +1,6 @@
 //! Generates the Python management methods with their docstrings, their stubs, and their result classes.
 
 use crate::{
-    editions::{default_of, value_of},
     node::structs,
     output::GeneratedFile,
     python_docstrings::docstring,
@@ -159,10 +158,6 @@ fn methods() -> String {
         };
         let mut signature = parameters(call, names, "timeout = None");
         let mut parameters = parameters(call, types, "timeout: Option<Seconds>");
-        if has_rows(call) {
-            signature.push("native = None".to_owned());
-            parameters.push("native: Option<bool>".to_owned());
-        }
         parameters.retain(|part| part != "*");
         parameters.splice(0..0, ["&self".to_owned(), "py: Python<'py>".to_owned()]);
         if scope(call).is_some() {
@@ -179,12 +174,8 @@ fn methods() -> String {
             let _ = writeln!(file, "        let {name} = integer({name:?}, {name})?;");
         }
         let names: Vec<_> = call.arguments.iter().map(|argument| argument.name).collect();
-        let (method, native) = if has_rows(call) { ("call_for_rows", " native,") } else { ("call", "") };
-        let mut body = format!(
-            "self.{method}(py, {:?}, timeout,{native} named_values![{}])",
-            call.name,
-            names.join(", ")
-        );
+        let mut body =
+            format!("self.call(py, {:?}, timeout, named_values![{}])", call.name, names.join(", "));
         if 8 + body.len() > RUST_WIDTH {
             let mut values = format!("let values = named_values![{}];", names.join(", "));
             if 8 + values.len() > RUST_WIDTH {
@@ -215,20 +206,12 @@ fn text_signature(call: &CallSpec) -> String {
     format!("($self, {}{options})", parameters(call, spell, "timeout=None").join(", "))
 }
 
-/// Whether a call returns rows with type labels. Its method then takes `native`.
-pub fn has_rows(call: &CallSpec) -> bool {
-    matches!(call.answer, Shape::List(Shape::Row))
-}
-
 /// Returns a call's parameters in Python's order, without its options.
 fn parameters(call: &CallSpec, spell: impl Fn(&ArgumentSpec) -> String, timeout: &str) -> Vec<String> {
     let of = |is_named| {
         let plain =
             call.arguments.iter().filter(|argument| !matches!(argument.kind, ArgumentKind::Options(_)));
-        // Parameters follow their statement, as in `select`.
-        let is_keyword =
-            |argument: &ArgumentSpec| argument.is_named && !matches!(argument.kind, ArgumentKind::Parameters);
-        plain.filter(move |argument| is_keyword(argument) == is_named).map(&spell)
+        plain.filter(move |argument| argument.is_named == is_named).map(&spell)
     };
     of(false).chain(["*".to_owned()]).chain(of(true)).chain([timeout.to_owned()]).collect()
 }
@@ -253,7 +236,7 @@ fn listed(head: &str, parameters: &[String], tail: &str, width: usize) -> String
 
 /// Renders the docstring of a call.
 fn documentation(call: &CallSpec) -> Vec<String> {
-    let text = lines(call.doc).join(" ").replace("the table of statistics", "`stat_table()`");
+    let text = lines(call.doc).join(" ");
     let mut text = wrap(&text, TEXT_WIDTH);
     let mut paragraph = |words: String| {
         text.push(String::new());
@@ -266,9 +249,6 @@ fn documentation(call: &CallSpec) -> Vec<String> {
     if !matches!(call.answer, Shape::Nothing) {
         let text = older_result(call).map_or_else(String::new, |(_, _, text)| format!(" {text}"));
         paragraph(format!("Result: `{}`{text}.", result(call).replace("resources.", "")));
-    }
-    if has_rows(call) {
-        paragraph("With an edition or `native=True`, the rows have `Decimal`, `datetime` and other native values instead of labels.".to_owned());
     }
     let errors = call
         .errors
@@ -287,16 +267,12 @@ fn documentation(call: &CallSpec) -> Vec<String> {
 
 /// Renders an option as a keyword argument, with its default and description.
 fn option_text(option: &OptionSpec) -> Vec<String> {
-    let default = default_of(option, |value| match option.kind {
-        OptionKind::Text | OptionKind::Choice(_) => format!("{value:?}"),
-        _ => literal(value).to_owned(),
-    });
     let name = keyword(option);
     let doc = option.doc;
-    let mut text = match value_of(option) {
-        Some(_) => format!("`{name}`: {doc} Default: {default}."),
-        None if default.is_empty() => format!("`{name}`: {doc}"),
-        None => format!("`{name}={default}`: {doc}"),
+    let mut text = match (option.default, option.kind) {
+        ("", _) => format!("`{name}`: {doc}"),
+        (default, OptionKind::Text | OptionKind::Choice(_)) => format!("`{name}={default:?}`: {doc}"),
+        (default, _) => format!("`{name}={}`: {doc}", literal(default)),
     };
     if let OptionKind::Choice(words) = option.kind {
         let _ = write!(text, " One of {}.", quoted(words));
@@ -348,7 +324,6 @@ fn parameter(kind: ArgumentKind) -> &'static str {
         ArgumentKind::Seconds => "Intervals",
         ArgumentKind::Node => "Node",
         ArgumentKind::Json => "Json",
-        ArgumentKind::Parameters => "Params",
         ArgumentKind::Struct(spec) => spec.name,
         other => panic!("no type for {other:?}"),
     }
@@ -373,7 +348,6 @@ fn stubs(waited_for: impl Fn(&str) -> String) -> String {
         };
         let mut parameters = parameters(call, types, "timeout: Optional[Seconds] = None");
         parameters.insert(0, "self".to_owned());
-        parameters.extend(has_rows(call).then(|| "native: Optional[bool] = None".to_owned()));
         parameters
             .extend(scope(call).map(|scope| format!("**options: Unpack[_options.{}]", class_of_call(scope))));
         if !file.is_empty() {
@@ -402,7 +376,6 @@ fn argument_type(argument: &ArgumentSpec) -> String {
         ArgumentKind::Seconds => "Sequence[Seconds]",
         ArgumentKind::Node => "Union[str, Node]",
         ArgumentKind::Json => "Union[str, Mapping[str, Any]]",
-        ArgumentKind::Parameters => "Union[Sequence[object], Mapping[str, object]]",
         ArgumentKind::Struct(spec) => return format!("resources.{}", class(spec)),
         other => panic!("no type for {other:?}"),
     }

@@ -1,9 +1,8 @@
 //! Generates the types of Python's keyword options, with which type checkers find a wrong name or value.
 
 use crate::{
-    editions::{default_of, value_of},
     node::POLLED,
-    option_groups::{group, of_scope},
+    option_groups::{group, of_scope, unlisted},
     output::GeneratedFile,
 };
 use hstreamdb::bindings::{AppendOptions, OptionKind, OptionScope, OptionSpec};
@@ -13,7 +12,7 @@ const HEAD: &str = r#""""Types of the keyword options, for type checkers only. `
 
 from datetime import timedelta
 from os import PathLike
-from typing import Mapping, Sequence, Union
+from typing import Mapping, Union
 
 from typing_extensions import Literal, TypedDict
 
@@ -34,14 +33,12 @@ pub fn file() -> GeneratedFile {
             {
                 let _ = writeln!(file, "    # {heading}");
             }
-            if value_of(option).is_some() {
-                let _ = writeln!(file, "    #: Default: {}.", default_of(option, str::to_owned));
-            }
             let _ = writeln!(file, "    {}: Union[{}, None]", keyword(option), option_type(option));
         }
     };
     // `url` is an argument of `connect`.
-    class("ClientOptions", &mut of_scope(OptionScope::Client).filter(|option| option.name != "url"));
+    let of_client = of_scope(OptionScope::Client).filter(|option| option.name != "url");
+    class("ClientOptions", &mut of_client.chain(unlisted(OptionScope::Client)));
     class("ProducerOptions", &mut of_scope(OptionScope::Producer));
     class(
         "AppendOptions",
@@ -71,11 +68,10 @@ pub fn class_of_call(scope: OptionScope) -> &'static str {
     }
 }
 
-/// Returns the name of an option as a keyword argument. `from` is reserved, and `exist_ok` is as in `os.makedirs`.
+/// Returns the name of an option as a keyword argument. `from` is reserved.
 pub fn keyword(option: &OptionSpec) -> &'static str {
     match option.name {
         "from" => "from_",
-        "if_not_exists" => "exist_ok",
         name => name,
     }
 }
@@ -106,7 +102,6 @@ fn option_type(option: &OptionSpec) -> String {
         OptionKind::Choice(words) => return one_of(words),
         OptionKind::Bytes => "bytes, str",
         OptionKind::TextMap => "Mapping[str, str]",
-        OptionKind::TextList => "Sequence[str]",
     }
     .to_owned()
 }

@@ -113,7 +113,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
 }
 
 async fn prepare(url: &str, names: &[&str]) -> Result<()> {
-    let client = Client::builder().url(url).edition(2028).await?;
+    let client = Client::builder().url(url).await?;
     client.create_stream(STREAM, StreamOptions::default().set("shard_count", i64::from(SHARDS))?).await?;
     view::create(&client, STREAM).await?;
     for name in names {

@@ -31,7 +31,7 @@ pub async fn read(url: &str) -> Result<Airports> {
         flights: i64,
         delay: i64,
     }
-    let client = Client::builder().url(url).edition(2028).await?;
+    let client = Client::builder().url(url).await?;
     let mut airports = Airports::new();
     let mut rows = client.execute("SELECT origin, flights, delay FROM airports", ()).await?;
     while let Some(row) = rows.next().await? {

@@ -28,7 +28,7 @@ const CLOSE: Duration = Duration::from_secs(30);
 /// When a row was not acknowledged.
 pub async fn append(url: &str, stream: &str, rows: &Path) -> Result<()> {
     let began = Instant::now();
-    let client = Client::builder().url(url).edition(2028).await?;
+    let client = Client::builder().url(url).await?;
     let producer = client.producer(stream).build().await?;
     let mut lines = BufReader::new(File::open(rows)?).lines();
     // A window of chunks keeps the pipelines busy without holding all receipts.
@@ -69,7 +69,7 @@ pub async fn append(url: &str, stream: &str, rows: &Path) -> Result<()> {
 /// If the subscription fails or a payload is not a valid row.
 pub async fn read(url: &str, subscription: &str, expected: u64) -> Result<()> {
     let began = Instant::now();
-    let client = Client::builder().url(url).edition(2028).await?;
+    let client = Client::builder().url(url).await?;
     let consumer = client.consumer(subscription).start().await?;
     let mut tally = Tally::default();
     while tally.distinct() < expected {
@@ -97,7 +97,7 @@ pub async fn read(url: &str, subscription: &str, expected: u64) -> Result<()> {
 /// # Errors
 /// If the stream cannot be read or a payload is not a valid row.
 pub async fn replay(url: &str, stream: &str) -> Result<Tally> {
-    let client = Client::builder().url(url).edition(2028).await?;
+    let client = Client::builder().url(url).await?;
     let reader = client
         .stream_reader(stream)
         .from(hstreamdb::Offset::Earliest)

@@ -16,7 +16,7 @@ append(Url, Stream, Path) ->
     Began = erlang:monotonic_time(millisecond),
     {ok, Content} = file:read_file(Path),
     Records = [list_to_tuple(binary:split(Line, <<"\t">>)) || Line <- binary:split(Content, <<"\n">>, [global, trim])],
-    {ok, Client} = hstreamdb:connect(Url, #{edition => 2028}),
+    {ok, Client} = hstreamdb:connect(Url),
     {ok, Producer} = hstreamdb:producer(Client, Stream),
     Rows = append_chunks(Producer, Records, 0),
     {ok, _} = hstreamdb:close_producer(Producer),
@@ -34,7 +34,7 @@ append_chunks(Producer, Records, Rows) ->
 
 read(Url, Subscription, Expected) ->
     Began = erlang:monotonic_time(millisecond),
-    {ok, Client} = hstreamdb:connect(Url, #{edition => 2028}),
+    {ok, Client} = hstreamdb:connect(Url),
     {ok, Consumer} = hstreamdb:subscribe(Client, Subscription),
     ok = hstreamdb:set_active(Consumer, 10),
     Empty = #{rows => 0, violations => 0, checksum => 0, seen => #{}, last => #{}},

@@ -14,7 +14,7 @@ const seconds = (began) => (performance.now() - began) / 1000
 async function append(url, stream, path) {
   const began = performance.now()
   const lines = (await readFile(path, 'utf8')).split('\n').filter((line) => line !== '')
-  const client = await connect(url, { edition: 2028 })
+  const client = await connect(url)
   const producer = await client.producer(stream)
   let rows = 0
   for (let start = 0; start < lines.length; start += CHUNK) {
@@ -31,7 +31,7 @@ async function append(url, stream, path) {
 
 async function read(url, subscription, expected) {
   const began = performance.now()
-  const client = await connect(url, { edition: 2028 })
+  const client = await connect(url)
   const consumer = await client.consumer(subscription)
   // A reader that receives nothing for this long stops and reports its counts.
   let idle = setTimeout(() => consumer.stop(), IDLE_MS)

@@ -19,7 +19,7 @@ def say(**event):
 
 async def append(url, stream, path):
     began = time.perf_counter()
-    client = await hstreamdb.connect(url, edition=2028)
+    client = await hstreamdb.connect(url)
     appended = 0
     async with client.producer(stream) as producer:
         with open(path, "rb") as lines:
@@ -36,7 +36,7 @@ async def append(url, stream, path):
 
 async def read(url, subscription, expected):
     began = time.perf_counter()
-    client = await hstreamdb.connect(url, edition=2028)
+    client = await hstreamdb.connect(url)
     rows = violations = checksum = 0
     seen, last = set(), {}
     async with client.consumer(subscription) as consumer:

@@ -30,7 +30,7 @@ async fn read(client: &Client, stream: &str, count: usize) -> Vec<ReceivedRecord
 async fn orders_become_invoices_or_dead_letters() {
     // Outside this repository, `Server::start()` finds the server on the PATH.
     let server = Server::builder().binary(hstream_testkit::server_binary()).start().await.unwrap();
-    let client = server.client().edition(2028).await.unwrap();
+    let client = server.client().await.unwrap();
     // The service keeps the settings of an existing queue.
     let impatient = hstreamdb::QueueOptions::new().max_deliveries(4).backoff_base_ms(10);
     client.create_queue("shop_orders", impatient).await.unwrap();

@@ -8,7 +8,7 @@ mod command;
 pub mod jobs;
 mod messages;
 
-pub use calls::{ManagementCall, call, redrive_all};
+pub use calls::{ManagementCall, redrive_all};
 pub use chosen::{ChosenStreamSettings, ChosenSubscriptionSettings, Comparison};
 pub use command::is_usage_text;
 pub use messages::*;

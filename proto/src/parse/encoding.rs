@@ -1,50 +1,33 @@
-//! Detects and decodes text encodings: UTF-8 with or without a byte-order mark, and UTF-16 ("Unicode" on Windows).
+//! Converts bytes to text. A byte-order mark selects UTF-8 or UTF-16, and is removed.
 
-use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs::{Encoding, UTF_8};
 use std::borrow::Cow;
 use std::path::Path;
 
-/// Number of leading bytes that [`detect`] needs.
-pub const DETECTABLE: usize = 4;
-
-/// Detects the encoding from the first bytes, and returns it with the length of the byte-order mark.
-///
-/// UTF-16 without a mark is detected if its first characters are ASCII. `None` means UTF-8 or an unknown code page.
-pub fn detect(start: &[u8]) -> Option<(&'static Encoding, usize)> {
-    Encoding::for_bom(start).or(match *start {
-        [0, a, 0, b, ..] if a != 0 && b != 0 => Some((UTF_16BE, 0)),
-        [a, 0, b, 0, ..] if a != 0 && b != 0 => Some((UTF_16LE, 0)),
-        // The whole text is a single character.
-        [0, a] if a != 0 => Some((UTF_16BE, 0)),
-        [a, 0] if a != 0 => Some((UTF_16LE, 0)),
-        _ => None,
-    })
-}
-
-/// Decodes bytes to text and removes the byte-order mark.
+/// Decodes bytes that are in `encoding` unless they have a byte-order mark.
 ///
 /// # Errors
-/// A sentence fragment that says why decoding failed, and in which line. It never quotes the line, which may contain
-/// a secret.
-pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
-    let (encoding, mark) = detect(bytes).unwrap_or((UTF_8, 0));
-    let text = bytes.get(mark..).unwrap_or_default();
-    if encoding != UTF_8 {
-        return encoding
-            .decode_without_bom_handling_and_without_replacement(text)
-            .ok_or_else(|| format!("it starts as {} but has invalid bytes", encoding.name()));
+/// A sentence fragment with the line of the first invalid byte or NUL. It never quotes the line, which may contain a
+/// secret.
+pub fn decode_as<'a>(bytes: &'a [u8], encoding: &'static Encoding) -> Result<Cow<'a, str>, String> {
+    let (text, encoding, has_errors) = encoding.decode(bytes);
+    let line_of = |at: usize| text.bytes().take(at).filter(|byte| *byte == b'\n').count() + 1;
+    if let Some(at) = text.find('\0') {
+        return Err(format!("line {} has a NUL byte, as in UTF-16 without a byte-order mark", line_of(at)));
     }
-    std::str::from_utf8(text).map(Cow::Borrowed).map_err(|error| {
-        if text.starts_with(b"\x1f\x8b") {
-            return "it is compressed with gzip: unpack it first".to_owned();
-        }
-        let (before, rest) = text.split_at_checked(error.valid_up_to()).unwrap_or_default();
-        let line = before.iter().filter(|byte| **byte == b'\n').count() + 1;
-        let byte = rest.first().copied().unwrap_or_default();
-        format!(
-            "line {line} is not in UTF-8 (byte {byte:02X}), but probably in a code page such as Windows-1252: save it as UTF-8"
-        )
-    })
+    if has_errors {
+        let at = text.find(char::REPLACEMENT_CHARACTER).unwrap_or_default();
+        return Err(format!("line {} is not in {}", line_of(at), encoding.name()));
+    }
+    Ok(text)
+}
+
+/// Decodes bytes that are in UTF-8 unless they have a byte-order mark.
+///
+/// # Errors
+/// As for [`decode_as`], with the remedy.
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, String> {
+    decode_as(bytes, UTF_8).map_err(|reason| format!("{reason}; save it as UTF-8"))
 }
 
 /// Reads a file as text.
@@ -56,56 +39,41 @@ pub fn read(path: &Path) -> Result<String, String> {
     decode(&bytes).map(Cow::into_owned)
 }
 
-/// Converts bytes to UTF-8 without a byte-order mark. Returns them unchanged if no encoding is detected.
+/// Converts a PEM file to UTF-8. Invalid bytes are replaced, because only the ASCII of its blocks matters.
 pub fn to_utf8(bytes: Vec<u8>) -> Vec<u8> {
-    match detect(&bytes) {
-        None => bytes,
-        Some((encoding, mark)) => {
-            let text = bytes.get(mark..).unwrap_or_default();
-            if encoding == UTF_8 {
-                return text.to_vec();
-            }
-            encoding.decode_without_bom_handling(text).0.into_owned().into_bytes()
-        }
-    }
+    UTF_8.decode(&bytes).0.into_owned().into_bytes()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use encoding_rs::{UTF_16LE, WINDOWS_1252};
 
-    fn utf16(text: &str, mark: bool, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
-        let mark = mark.then_some('\u{feff}').into_iter().collect::<String>();
-        (mark + text).encode_utf16().flat_map(order).collect()
+    fn utf16(text: &str, order: fn(u16) -> [u8; 2]) -> Vec<u8> {
+        text.encode_utf16().flat_map(order).collect()
     }
 
     #[test]
-    fn utf8_and_utf16_decode_to_the_same_text() {
-        for text in ["id: 1\r\nname: Zürich 流\r\n", "{}", "7"] {
-            let marked = format!("\u{feff}{text}").into_bytes();
-            let mut saved = vec![text.as_bytes().to_vec(), marked];
-            for mark in [true, false] {
-                saved.push(utf16(text, mark, u16::to_le_bytes));
-                saved.push(utf16(text, mark, u16::to_be_bytes));
-            }
-            for bytes in saved {
+    fn a_byte_order_mark_selects_the_encoding() {
+        for text in ["id: 1\r\nname: Zürich 流 \u{fffd}\r\n", "7", ""] {
+            assert_eq!(decode(text.as_bytes()).as_deref(), Ok(text));
+            let marked = format!("\u{feff}{text}");
+            for bytes in [utf16(&marked, u16::to_le_bytes), utf16(&marked, u16::to_be_bytes), marked.into()] {
                 assert_eq!(decode(&bytes).as_deref(), Ok(text), "{bytes:?}");
+                assert_eq!(decode_as(&bytes, WINDOWS_1252).as_deref(), Ok(text), "{bytes:?}");
                 assert_eq!(to_utf8(bytes), text.as_bytes());
             }
         }
-        assert_eq!(decode(b"").as_deref(), Ok(""));
     }
 
     #[test]
-    fn unsupported_encodings_are_refused_with_a_reason() {
+    fn other_encodings_are_refused_unless_they_are_named() {
         let latin = b"a: 1\nb: Z\xfcrich\n";
-        let error = decode(latin).unwrap_err();
-        assert!(error.contains("line 2 ") && error.contains("byte FC"), "{error}");
-        assert_eq!(to_utf8(latin.to_vec()), latin);
-        let error = decode(b"\x1f\x8b\x08\0\0").unwrap_err();
-        assert!(error.contains("gzip"), "{error}");
-        let odd = [&utf16("a: 1", true, u16::to_le_bytes)[..], &[0]].concat();
-        let error = decode(&odd).unwrap_err();
-        assert!(error.contains("UTF-16LE"), "{error}");
+        assert_eq!(decode(latin).unwrap_err(), "line 2 is not in UTF-8; save it as UTF-8");
+        assert_eq!(decode_as(latin, WINDOWS_1252).as_deref(), Ok("a: 1\nb: Zürich\n"));
+        let unmarked = utf16("a: 1", u16::to_le_bytes);
+        assert!(decode(&unmarked).unwrap_err().starts_with("line 1 has a NUL byte"));
+        assert_eq!(decode_as(&unmarked, UTF_16LE).as_deref(), Ok("a: 1"));
+        assert!(decode(b"\xff\xfea\0b").unwrap_err().contains("not in UTF-16LE"));
     }
 }

@@ -192,12 +192,6 @@ impl Serialize for FieldValue<'_> {
     }
 }
 
-#[doc(hidden)]
-#[deprecated(note = "use `of_exact` or `parse_rounding`")]
-pub fn of_object(entries: Map<String, Json>) -> Option<Struct> {
-    to_struct(entries).ok()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

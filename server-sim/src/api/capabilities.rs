@@ -24,7 +24,6 @@ pub(super) fn with_capabilities<T>(mut response: Response<T>) -> Response<T> {
             metadata::CAPABILITY_HOLDS,
             metadata::CAPABILITY_ANNOTATED_APPENDS,
             metadata::CAPABILITY_EXECUTE,
-            metadata::CAPABILITY_EDITION_2027,
             metadata::CAPABILITY_EDITION_2028,
         ];
         MetadataValue::try_from(names.join(",")).unwrap_or_else(|_| MetadataValue::from_static(""))

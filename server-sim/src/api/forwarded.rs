@@ -5,13 +5,13 @@ use super::audit;
 use super::connector_logs::charged;
 use super::fetch::fetch_forwarded;
 use crate::async_method::async_method;
-use crate::cluster::gossip::{CallsForOthers, FetchStream};
+use crate::cluster::gossip::{self, FetchStream};
 use crate::node_state::access::Access;
 use crate::node_state::context::NodeContext;
 use crate::operations::{connector, node_stats, query, query_progress};
 use crate::routing::forwarded_identity::verify_identity;
 use futures::stream::{self, BoxStream, StreamExt as _};
-use hstream_query::internal::SnapshotPages;
+use hstream_query::SnapshotPages;
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::internal::statistics_server::Statistics;
@@ -42,7 +42,7 @@ impl ForwardedCalls {
     }
 }
 
-impl CallsForOthers for ForwardedCalls {
+impl gossip::ForwardedCalls for ForwardedCalls {
     async_method!(
         async fn streaming_fetch(
             calls: &ForwardedCalls,

@@ -23,7 +23,7 @@ mod response_stream;
 mod select;
 mod service;
 mod shard_reader;
-mod sql;
+pub(crate) mod sql;
 mod stream_metadata;
 mod streaming_read;
 pub mod subscription;

@@ -16,7 +16,7 @@ use crate::reader::{self, ReadPlan, run};
 use crate::statement::Prepared;
 use crate::store::background;
 use futures::StreamExt as _;
-use hstream_query::internal::Warning;
+use hstream_query::engine::Warning;
 use hstreamdb_proto::extension::QueryWarning;
 use hstreamdb_proto::extension::{PushQueryRequest, PushQueryResponse};
 use hstreamdb_proto::metadata;

@@ -19,9 +19,6 @@ use prost::Message as _;
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Response metadata without which a node of release 0.9 derives the effects of warnings from their text.
-const HAS_EFFECTS: &str = "x-hstream-warning-effects";
-
 type Responses = BoxStream<'static, Result<ResultPage, Status>>;
 type Sender = mpsc::Sender<Result<(ResultPage, Charge), Status>>;
 
@@ -75,9 +72,7 @@ pub(super) async fn select(
         hand_over(charge);
         Ok(page)
     });
-    let mut response = Response::new(pages.boxed());
-    response.metadata_mut().insert(HAS_EFFECTS, 1.into());
-    Ok(response)
+    Ok(Response::new(pages.boxed()))
 }
 
 fn push_query_detected() -> Response<Responses> {

@@ -2,7 +2,6 @@
 
 use super::response::timeout_of;
 use super::whole_result::whole_result;
-use crate::edition::EditionValues;
 use crate::error::{Class, Code, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query;
@@ -15,6 +14,7 @@ use crate::statement::{Options, Outcome, OutcomeKind, Prepared, Reply, Streams};
 use bytes::Bytes;
 use hstream_streams::status::status;
 use hstreamdb_proto::api as wire;
+use hstreamdb_proto::edition;
 use hstreamdb_proto::extension::{ExecuteRequest, ExecuteResponse, ExecuteWithParametersRequest};
 use hstreamdb_proto::metadata::EDITION;
 use prost::Message as _;
@@ -35,14 +35,23 @@ pub(super) fn options<T>(request: &Request<T>) -> Options {
 }
 
 /// # Errors
-/// The request names an unknown edition.
+/// The header [`EDITION`] has another value than the accepted one.
 pub(super) fn settings<T>(node: &Access, request: &Request<T>) -> Result<Settings, ServerError> {
     let keys = request.metadata();
-    // The first node has written the options into the request.
-    let year = keys.get(EDITION).filter(|_| !is_forwarded(keys)).map(|year| year.as_bytes());
-    let values =
-        EditionValues::of_header(year).map_err(|why| ServerError::plain(Code::InvalidArgument, why))?;
-    Ok(values.apply(Settings::new(default_dialect(node, keys))))
+    let dialect = default_dialect(node, keys);
+    // The first node has written its defaults into the request.
+    if is_forwarded(keys) {
+        return Ok(Settings::new(dialect));
+    }
+    check_header(keys.get(EDITION).map(|year| year.as_bytes()))
+        .map_err(|why| ServerError::plain(Code::InvalidArgument, why))?;
+    Ok(Settings::of_client(dialect))
+}
+
+/// Checks the value of the header [`EDITION`], which has no effect.
+pub(crate) fn check_header(year: Option<&[u8]>) -> Result<(), String> {
+    let Some(year) = year else { return Ok(()) };
+    edition::check(&String::from_utf8_lossy(year)).map_err(|why| format!("{EDITION}: {why}"))
 }
 
 /// Refuses a statement whose outcome the call cannot carry.
@@ -63,7 +72,9 @@ pub(super) async fn execute_encoded(
 ) -> Result<Response<EncodedRows>, Status> {
     let call = Call::of(&request);
     let options = options(&request);
-    let text = SqlText::new(&request.get_ref().stmt_text, settings(node, &request).map_err(status)?);
+    // Upstream's clients make this call, and know no warnings.
+    let settings = Settings { refuses_differences: true, ..settings(node, &request).map_err(status)? };
+    let text = SqlText::new(&request.get_ref().stmt_text, settings);
     let statement = Prepared::new(node, text).await.map_err(status)?;
     if statement.kind() == OutcomeKind::Changes {
         return Err(wrong_call(
@@ -193,9 +204,9 @@ pub(super) async fn create_query_in_namespace(
     if statement.as_ref().ok().and_then(Prepared::repeated_query).is_some_and(|existing| existing == id) {
         return call.respond(query::get(node, wire::GetQueryRequest { id }).await);
     }
-    // The owner does not know the edition, so it would not repeat this refusal.
+    // The owner applies no defaults, so it would not repeat this refusal.
     if let Ok(statement) = &mut statement {
-        statement.protect_totals().await.map_err(status)?;
+        statement.protect_totals().map_err(status)?;
     }
     let rendered = statement.as_ref().map_or_else(|_| sql.clone(), Prepared::rendered);
     let new = NewQuery { id, statement: statement.and_then(Prepared::into_new_query) };

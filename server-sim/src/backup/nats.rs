@@ -12,7 +12,7 @@ use crate::store::jetstream::backup::{
     Backup, BackupError, Progress, Restore, Restored, SnapshotPoint, Survey, format_bytes,
 };
 use crate::store::{Backoff, Versioned};
-use crate::task::saved::is_number_of_run;
+use crate::task::checkpoint::is_number_of_run;
 use bytes::Bytes;
 use hstream_streams::named_producer;
 use std::path::{Path, PathBuf};

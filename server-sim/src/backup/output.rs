@@ -2,7 +2,7 @@
 
 use super::catalog::incomplete_streams;
 use crate::store::jetstream::backup::{Progress, Restore, Written, format_bytes};
-use hstream_connectors::internal::RESTORED_SINKS;
+use hstream_connectors::RESTORED_SINKS;
 use std::io::Write as _;
 use std::path::Path;
 use std::time::Duration;

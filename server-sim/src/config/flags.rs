@@ -2,6 +2,7 @@
 
 use super::cluster::ClusterFlags;
 use super::connectors::ConnectorFlags;
+use super::fixed::FixedFlags;
 use super::http::{HostName, OptionalPort};
 use super::internal_tls::InternalTlsFlags;
 use super::memory::{MemorySize, StateSize};
@@ -104,13 +105,6 @@ pub struct Arguments {
     /// Accept PostgreSQL clients on other machines without TLS; their tokens are then sent unencrypted
     #[arg(long, env = "HSTREAM_POSTGRES_ALLOW_PLAINTEXT", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) postgres_allow_plaintext: Option<bool>,
-    /// Start a PostgreSQL session in the time zone that its client names when it connects, instead of UTC
-    /// [default: on with --edition]
-    #[arg(long, env = "HSTREAM_POSTGRES_CLIENT_TIME_ZONE", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
-    pub(super) postgres_client_time_zone: Option<bool>,
-    /// Edition of the PostgreSQL sessions that do not set hstream.edition, such as 2028; --edition does not set it
-    #[arg(long, value_name = "YEAR", env = "HSTREAM_POSTGRES_EDITION")]
-    pub(super) postgres_edition: Option<u16>,
     /// Host name or address advertised to clients; set it if you bind to 0.0.0.0 [default: the bind address]
     #[arg(long, env = "HSTREAM_ADVERTISED_ADDRESS")]
     pub(super) advertised_address: Option<String>,
@@ -130,6 +124,8 @@ pub struct Arguments {
     /// Id of this node [default: 1]
     #[arg(long, env = "HSTREAM_SERVER_ID")]
     pub(super) server_id: Option<u32>,
+    #[command(flatten)]
+    pub(super) fixed: FixedFlags,
     #[command(flatten)]
     pub(super) store: StoreFlags,
     #[command(flatten)]
@@ -155,22 +151,12 @@ pub struct Arguments {
     /// Maximum memory of one table, view or continuous query, from 16MiB to 32GiB [default: 2GiB]
     #[arg(long, value_name = "SIZE", env = "HSTREAM_MAX_STATE_SIZE")]
     pub(super) max_state_size: Option<StateSize>,
-    /// Edition whose defaults the other flags get, such as 2028; it does not change the defaults of requests
-    #[arg(long, value_name = "YEAR", env = "HSTREAM_EDITION")]
-    pub(super) edition: Option<u16>,
     /// Pause the existing queries and views instead of starting them; RESUME QUERY continues each
     #[arg(long, env = "HSTREAM_PAUSE_QUERIES", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) pause_queries: Option<bool>,
-    /// Resume a query that was aborted for lack of memory once a node has room for it [default: on with --edition]
-    #[arg(long, env = "HSTREAM_AUTO_RESUME_QUERIES", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
-    pub(super) auto_resume_queries: Option<bool>,
     /// Pause the existing connectors instead of starting them; RESUME CONNECTOR continues each
     #[arg(long, env = "HSTREAM_PAUSE_CONNECTORS", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) pause_connectors: Option<bool>,
-    /// Count delayed records, and those of lost sessions, towards a subscription's max_unacked_records, so that a
-    /// limit of 1 keeps the order; give it to every node
-    #[arg(long, env = "HSTREAM_COUNT_DELAYED_RECORDS", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
-    pub(super) count_delayed_records: Option<bool>,
     /// SQL dialect of statements without WITH (DIALECT = …): 2 is standard SQL, and 1 is the SQL of release
     /// 0.6 Views [default: 2]
     #[arg(long, value_name = "1|2", env = "HSTREAM_SQL_DIALECT")]

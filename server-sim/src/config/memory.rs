@@ -1,6 +1,6 @@
 //! The values of `--memory-limit` and `--max-state-size`.
 
-use hstream_query::internal::StateLimit;
+use hstream_query::StateLimit;
 use hstreamdb_proto::parse::size;
 use serde::Deserialize;
 use serde_json::Value;

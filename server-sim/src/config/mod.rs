@@ -4,6 +4,7 @@
 mod cluster;
 mod connectors;
 mod file;
+mod fixed;
 mod flags;
 mod http;
 mod internal_tls;
@@ -17,7 +18,6 @@ pub use flags::Arguments;
 use crate::auth::{Token, Tokens};
 use crate::backup::{BackupFlags, Command};
 use crate::cluster::ClusterConfig;
-use crate::edition::EditionValues;
 use crate::limits::Limits;
 use crate::listener::{ExtraListener, apply_protocols, parse_listeners, without_certificates};
 use crate::node_state::config::NodeConfig;
@@ -25,10 +25,8 @@ use crate::postgres::PostgresListen;
 use crate::tls::{InternalTls, TlsFiles};
 use file::{File, Server};
 use flags::Subcommand;
-use hstream_pgwire::SessionStart;
 use hstream_query::engine::{Dialect, Engine};
-use hstream_query::internal::{StateLimit, WithDefaultDialect};
-use hstreamdb_proto::edition::Scope;
+use hstream_query::{StateLimit, WithDefaultDialect};
 use http::HostName;
 use std::mem::take;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -71,9 +69,7 @@ pub(crate) struct ProcessSettings {
     pub memory_limit: Option<usize>,
     pub state_limit: StateLimit,
     pub pauses_queries: bool,
-    pub resumes_queries: bool,
     pub pauses_connectors: bool,
-    pub counts_delayed_records: bool,
     pub reloads_on_hangup: bool,
     pub webhooks_without_client_cert: bool,
     pub postgres: Option<PostgresListen>,
@@ -138,18 +134,10 @@ impl Arguments {
             }
         };
         let server = &file.hserver;
-        let year = self.edition.or(server.edition).map(|year| year.to_string());
-        let defaults = EditionValues::of("--edition", year.as_deref())?;
+        self.fixed.check(server)?;
         let host = self.postgres_address.or(server.postgres_address).unwrap_or(Ipv4Addr::LOCALHOST.into());
         let allows_plaintext =
             self.postgres_allow_plaintext.or(server.postgres_allow_plaintext).unwrap_or_default();
-        let applies_client_zone = self
-            .postgres_client_time_zone
-            .or(server.postgres_client_time_zone)
-            .unwrap_or(defaults.is(Scope::Server, "postgres-client-time-zone", "true"));
-        let session_year = self.postgres_edition.or(server.postgres_edition).map(|year| year.to_string());
-        let EditionValues(session_edition) =
-            EditionValues::of_sessions("--postgres-edition", session_year.as_deref())?;
         let port = self.postgres_port.or(server.postgres_port).and_then(|port| port.0);
         let client_authorities = self.tls_ca_path.clone().or(server.tls_ca_path.clone());
         let internal_tls = self.internal_tls.over(server, client_authorities)?;
@@ -160,11 +148,8 @@ impl Arguments {
         }
         Ok(ProcessSettings {
             internal_tls,
-            postgres: port.map(|port| PostgresListen {
-                address: SocketAddr::new(host, port),
-                allows_plaintext,
-                start: SessionStart { applies_client_zone, edition: session_edition },
-            }),
+            postgres: port
+                .map(|port| PostgresListen { address: SocketAddr::new(host, port), allows_plaintext }),
             log_format,
             memory_limit: self.memory_limit.or(file.hserver.memory_limit).map(|size| size.0),
             state_limit: self
@@ -172,19 +157,11 @@ impl Arguments {
                 .or(file.hserver.max_state_size)
                 .map_or(StateLimit::DEFAULT, |size| size.0),
             pauses_queries: self.pause_queries.or(file.hserver.pause_queries).unwrap_or_default(),
-            resumes_queries: self
-                .auto_resume_queries
-                .or(file.hserver.auto_resume_queries)
-                .unwrap_or(defaults.is(Scope::Server, "auto-resume-queries", "true")),
             pauses_connectors: self.pause_connectors.or(file.hserver.pause_connectors).unwrap_or_default(),
             reloads_on_hangup: self.reload_on_sighup.or(file.hserver.reload_on_sighup).unwrap_or_default(),
             webhooks_without_client_cert: self
                 .webhooks_without_client_cert
                 .or(file.hserver.webhooks_without_client_cert)
-                .unwrap_or_default(),
-            counts_delayed_records: self
-                .count_delayed_records
-                .or(file.hserver.count_delayed_records)
                 .unwrap_or_default(),
         })
     }
@@ -391,13 +368,10 @@ impl Arguments {
     }
 }
 
-fn with_dialect(
-    engine: Option<Arc<dyn Engine>>,
-    number: Option<u32>,
-) -> Result<Option<Arc<dyn Engine>>, String> {
+fn with_dialect(engine: Arc<dyn Engine>, number: Option<u32>) -> Result<Arc<dyn Engine>, String> {
     match number.map(Dialect) {
         None | Some(Dialect::STANDARD) => Ok(engine),
-        Some(Dialect::FIRST) => Ok(engine.map(|engine| WithDefaultDialect::wrap(engine, Dialect::FIRST))),
+        Some(Dialect::FIRST) => Ok(WithDefaultDialect::wrap(engine, Dialect::FIRST)),
         Some(Dialect(other)) => Err(format!("--sql-dialect: {other} is not a dialect; use 1 or 2")),
     }
 }

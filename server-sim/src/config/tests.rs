@@ -660,10 +660,7 @@ fn file_is_read_as_utf8_or_utf16_and_code_pages_are_refused() {
     }
     std::fs::write(&path, b"hserver:\n  cluster-name: Z\xfcrich\n").unwrap();
     let error = parse(&["--config-path", path.to_str().unwrap()]).unwrap().settle().unwrap_err();
-    assert!(
-        error.contains("config.yaml: line 2 is not in UTF-8") && error.contains("Windows-1252"),
-        "{error}"
-    );
+    assert!(error.contains("config.yaml: line 2 is not in UTF-8; save it as UTF-8"), "{error}");
 }
 
 #[test]
@@ -784,17 +781,24 @@ fn invalid_program_settings_are_refused_with_the_key_and_expected_form() {
 }
 
 #[test]
-fn the_edition_ranks_below_flags_and_the_file() {
-    let resumes = |words: &[&str], yaml: &str| -> Result<bool, String> {
-        Ok(parse(words)?.process(&File::parse(yaml)?)?.resumes_queries)
-    };
-    assert_eq!(resumes(&[], ""), Ok(false));
-    assert_eq!(resumes(&["--edition=2027"], ""), Ok(true));
-    assert_eq!(resumes(&[], "hserver: {edition: 2027}"), Ok(true));
-    assert_eq!(resumes(&["--edition=2027"], "hserver: {auto-resume-queries: false}"), Ok(false));
-    assert_eq!(resumes(&["--auto-resume-queries=false"], "hserver: {edition: 2027}"), Ok(false));
-    assert!(resumes(&["--edition=2026"], "").unwrap_err().starts_with("--edition: unknown edition"));
-    assert!(
-        resumes(&["--postgres-edition=2027"], "").unwrap_err().ends_with("no entries for sessions; use 2028")
-    );
+fn a_fixed_setting_accepts_only_its_value() {
+    let process = |words: &[&str], yaml: &str| parse(words)?.process(&File::parse(yaml)?);
+    for (name, accepted, refused) in [
+        ("edition", "2028", "2027"),
+        ("postgres-edition", "2028", "2027"),
+        ("postgres-client-time-zone", "true", "false"),
+        ("auto-resume-queries", "true", "false"),
+        ("count-delayed-records", "false", "true"),
+    ] {
+        let given = |value: &str| {
+            [
+                process(&[&format!("--{name}={value}")], ""),
+                process(&[], &format!("hserver: {{{name}: {value}}}")),
+            ]
+        };
+        assert_eq!(given(accepted), [process(&[], ""), process(&[], "")]);
+        for outcome in given(refused) {
+            assert!(outcome.unwrap_err().starts_with(&format!("--{name}")), "{name}");
+        }
+    }
 }

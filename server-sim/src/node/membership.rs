@@ -7,7 +7,7 @@ use super::listeners::InternalSockets;
 use super::progress::Progress;
 use super::start_error::StartError;
 use crate::cluster::bootstrap::{self, Bootstrap, BootstrapStart};
-use crate::cluster::gossip::{CallsForOthers, Gossip, GossipMeter, GossipStart};
+use crate::cluster::gossip::{ForwardedCalls, Gossip, GossipMeter, GossipStart};
 use crate::cluster::ownership::{Ownership, Session, SessionStart, renewed_by_others, running_older_node};
 use crate::cluster::{Member, MemberState, Members, NodeId, Phase, Seed};
 use crate::listener::{Address, Advertised};
@@ -18,7 +18,7 @@ use crate::operations::{jobs, subscriptions};
 use crate::query::sql_features;
 use crate::store::{MetaStore, StoreId, background};
 use crate::tls::InternalTransport;
-use hstream_connectors::internal::{DELETE_MISSING_ROWS, SOURCE_PURPOSES};
+use hstream_connectors::{DELETE_MISSING_ROWS, SOURCE_PURPOSES};
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -84,7 +84,7 @@ impl Membership {
                 return Err(StartError::OlderNode(older));
             }
         }
-        let mut features = sql_features(config.sql.as_deref());
+        let mut features = sql_features(&*config.sql);
         features.extend([jobs::FEATURE, subscriptions::WORKER_SETTINGS, SOURCE_PURPOSES].map(str::to_owned));
         features.extend([DELETE_MISSING_ROWS.to_owned()]);
         let describe = |generation, internal| Member {
@@ -180,7 +180,7 @@ impl Membership {
         &mut self,
         node: &Arc<NodeContext>,
         transport: Arc<InternalTransport>,
-        forwarded_calls: Arc<dyn CallsForOthers>,
+        forwarded_calls: Arc<dyn ForwardedCalls>,
     ) -> Option<InternalServer> {
         let Link::Cluster { gossip, calls, .. } = &mut self.link else { return None };
         Some(InternalServer::start(

@@ -52,9 +52,9 @@ use crate::stream::Streams;
 use crate::subscription::Subscriptions;
 use crate::tls::{InternalTls, InternalTransport};
 use futures::future::BoxFuture;
-use hstream_connectors::internal::pause_before_start;
+use hstream_connectors::pause_before_start;
 use hstream_query::QuiesceGate;
-use hstream_query::internal::Zone;
+use hstream_query::engine::Zone;
 use hstream_streams::named_producer::NamedProducers;
 use std::net::SocketAddr;
 use std::path::Path;
@@ -194,11 +194,9 @@ impl Node {
         for (key, address) in &advertised.extra {
             bootstrap::extra_listener(NodeId(config.server_id), key, address.port);
         }
-        if let Some(engine) = &config.sql {
-            tracing::info!("SQL: {}", engine.version());
-            let zone_rules = Zone::rules_version();
-            tracing::info!("Time zones: {zone_rules}");
-        }
+        tracing::info!("SQL: {}", config.sql.version());
+        let zone_rules = Zone::rules_version();
+        tracing::info!("Time zones: {zone_rules}");
         let start = MembershipStart {
             config: &config,
             advertised: &advertised,
@@ -282,7 +280,6 @@ impl Node {
             postgres: PostgresSessions::new(
                 &config.limits,
                 client_server.postgres.as_ref().map(|port| port.service.clone()),
-                client_server.postgres.as_ref().map(|port| port.listen.start).unwrap_or_default(),
             ),
             stop: client_server.stop.clone(),
             config,

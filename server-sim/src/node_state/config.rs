@@ -74,8 +74,8 @@ pub struct NodeConfig {
     pub http_hosts: Vec<String>,
     /// The registered connector programs, and the limits of the included connectors. Default: no registered programs.
     pub connectors: Registry,
-    /// The SQL engine. Without one, the query RPCs return `UNIMPLEMENTED`. Default: [`hstream_sql::Sql`].
-    pub sql: Option<Arc<dyn Engine>>,
+    /// The SQL engine. Tests replace it. Default: [`hstream_sql::Sql`].
+    pub sql: Arc<dyn Engine>,
 }
 
 impl NodeConfig {
@@ -115,7 +115,7 @@ impl Default for NodeConfig {
             http: None,
             http_hosts: Vec::new(),
             connectors: Registry::default(),
-            sql: Some(Arc::new(hstream_sql::Sql)),
+            sql: Arc::new(hstream_sql::Sql),
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::recent_case::RecentCase;
 use crate::limits::{Budget, Limits};
-use hstream_pgwire::{Service, SessionStart};
+use hstream_pgwire::Service;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,24 +25,15 @@ pub(crate) struct PostgresSessions {
     pub writes: AtomicU64,
     /// By SQLSTATE.
     pub errors: Mutex<BTreeMap<&'static str, u64>>,
-    pub start: SessionStart,
-    /// Local times that were read as UTC.
-    pub ignored_zones: RecentCase,
     /// Rollbacks that could not undo their writes.
     pub kept_writes: RecentCase,
 }
 
 impl PostgresSessions {
-    pub(crate) const ZONE_REMEDY: &str =
-        "start the server with --postgres-client-time-zone, or run SET TIME ZONE in the session";
     pub(crate) const ROLLBACK_REMEDY: &str =
         "use autocommit, and set hstream.transaction_writes = off to refuse such writes";
 
-    pub(crate) fn new(
-        limits: &Limits,
-        service: Option<Arc<Service>>,
-        start: SessionStart,
-    ) -> PostgresSessions {
+    pub(crate) fn new(limits: &Limits, service: Option<Arc<Service>>) -> PostgresSessions {
         PostgresSessions {
             service,
             memory: Budget::new(limits.request_memory, limits.stall),
@@ -51,8 +42,6 @@ impl PostgresSessions {
             reads: AtomicU64::new(0),
             writes: AtomicU64::new(0),
             errors: Mutex::default(),
-            start,
-            ignored_zones: RecentCase::default(),
             kept_writes: RecentCase::default(),
         }
     }

@@ -5,7 +5,7 @@ use crate::node_state::access::Access;
 use crate::records::MAX_CONTENT_BYTES;
 use crate::store::{ShardId, now_ms};
 use bytes::Bytes;
-use hstream_query::internal::{ChangeClass, Classifier};
+use hstream_query::engine::{ChangeClass, Classifier};
 use hstreamdb_proto::api::BatchedRecord;
 use hstreamdb_proto::batch::split_exactly;
 use hstreamdb_proto::compression::decompress;

@@ -4,12 +4,12 @@
 
 use super::subscriptions::checked;
 use crate::auth::Right;
-use crate::error::{Class, Code, Result, ServerError};
+use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::management::{self as wire, JobState};
 
-/// A node without this feature would deliver a cancelled job, and redrive a retried one.
+/// Nodes of release 1.0 cancel or retry a job only if every node has this feature.
 pub(crate) const FEATURE: &str = "changes of single jobs";
 
 /// The stages of each state.
@@ -60,7 +60,7 @@ pub(crate) async fn cancel(
 ) -> Result<wire::CancelJobResponse> {
     let id = &request.subscription_id;
     let subscriptions = checked(node, Right::Read, id)?;
-    let job = changeable(node, request.id)?;
+    let job = required(request.id)?;
     let authorise = |dead_letters: &str| node.consuming(dead_letters).map(drop);
     subscriptions.cancel_job(id, job, request.include_dead, authorise).await
 }
@@ -71,20 +71,8 @@ pub(crate) async fn retry(node: &Access, request: &wire::RetryJobRequest) -> Res
     let subscriptions = checked(node, Right::Read, id)?;
     node.subscription(Right::Write, id)?;
     let authorise = |dead_letters: &str| node.consuming(dead_letters).map(drop);
-    let retried = subscriptions.retry_job(id, changeable(node, request.id)?, authorise).await?;
+    let retried = subscriptions.retry_job(id, required(request.id)?, authorise).await?;
     Ok(wire::RetryJobResponse { id: Some(retried) })
-}
-
-/// Returns the id of a job, if every node would respect its change.
-fn changeable(node: &Access, id: Option<RecordId>) -> Result<RecordId> {
-    node.ownership.check_features(&[FEATURE.to_owned()].into()).map_err(|shortfall| {
-        let nodes = shortfall.listed_nodes();
-        let text = format!(
-            "nothing was changed, because this needs release 0.9 on every node; upgrade these nodes: {nodes}"
-        );
-        ServerError::plain(Code::FailedPrecondition, text)
-    })?;
-    required(id)
 }
 
 fn required(id: Option<RecordId>) -> Result<RecordId> {

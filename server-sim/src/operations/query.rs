@@ -16,12 +16,10 @@ use hstreamdb_proto::partition::key_hash;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// Returns the query manager, or an error if the server has no SQL engine.
+/// Returns the query manager, if the caller has any rights.
 pub(crate) fn queries(node: &Access) -> Result<&Arc<Queries>> {
     node.cluster()?;
-    let queries = &node.as_server().queries;
-    queries.context().engine()?;
-    Ok(queries)
+    Ok(&node.as_server().queries)
 }
 
 /// Refuses invalid names, and queries that another node serves.

@@ -10,7 +10,7 @@ use crate::node_state::resources::Resources;
 use crate::records::decoder::timestamp;
 use crate::stream::{NewStream, Stream, check_name, check_shard_count};
 use futures::FutureExt as _;
-use hstream_query::internal::Schema;
+use hstream_query::engine::Schema;
 use hstreamdb_proto::api as wire;
 use hstreamdb_proto::management::CreateLimitedStreamRequest;
 use std::collections::HashSet;

@@ -19,7 +19,8 @@ use hstreamdb_proto::parse::time;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The feature of the nodes that have `backoff_on_lost_worker`, and can change the sharing and the order.
+/// Nodes of release 1.0 accept `backoff_on_lost_worker`, and changes of the sharing or the order, only if every node has
+/// this feature.
 pub(crate) const WORKER_SETTINGS: &str = "worker settings";
 /// The time after which a lag is estimated without the newest appends of other nodes.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -206,9 +207,6 @@ pub(crate) async fn alter(
     };
     let has_worker_settings =
         change.backoff_on_lost_worker.or(change.shared).or(change.strict_order).is_some();
-    if has_worker_settings {
-        check_worker_settings(node)?;
-    }
     if request.hold_records == Some(true) {
         node.subscription(Right::Manage, id)?;
     }
@@ -234,30 +232,6 @@ pub(crate) async fn alter(
         max_unacked_records: u32::try_from(definition.max_unacked).unwrap_or(0),
         policy: Some(policy),
     })
-}
-
-/// Refuses `backoff_on_lost_worker` and changes of the sharing or the order, if a node would ignore them.
-pub(super) fn check_worker_settings(node: &Access) -> Result<()> {
-    node.ownership.check_features(&[WORKER_SETTINGS.to_owned()].into()).map_err(|shortfall| {
-        ServerError::new(
-            Class::Unimplemented,
-            format!("nothing was changed, because the call needs {shortfall}"),
-        )
-    })
-}
-
-/// Applies a change. Without one, returns the current settings on any node, to a caller with the right `to_show`.
-pub(crate) async fn alter_or_show(
-    node: &Access,
-    request: wire::AlterSubscriptionRequest,
-    to_show: Right,
-) -> Result<wire::SubscriptionPolicy> {
-    let subscription_id = request.subscription_id.clone();
-    if request != (wire::AlterSubscriptionRequest { subscription_id, ..Default::default() }) {
-        return Ok(alter(node, request).await?.policy.unwrap_or_default());
-    }
-    checked(node, to_show, &request.subscription_id)?;
-    policy(node, wire::GetSubscriptionPolicyRequest { subscription_id: request.subscription_id }).await
 }
 
 fn settings(

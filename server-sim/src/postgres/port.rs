@@ -28,7 +28,6 @@ pub(crate) struct PostgresListen {
     pub address: SocketAddr,
     /// Whether clients on other machines may connect without TLS.
     pub allows_plaintext: bool,
-    pub start: hstream_pgwire::SessionStart,
 }
 
 impl PostgresListen {

@@ -133,25 +133,6 @@ impl Backend for Session {
             tracing::warn!(user = ?self.0.user, ?application, statements, "{CASE}; {remedy}{times}");
         }
     }
-
-    fn session_start(&self) -> hstream_pgwire::SessionStart {
-        self.0.node.postgres.start
-    }
-
-    fn note_ignored_zone(&self, zone: &str) -> Option<String> {
-        // The name is the client's text.
-        let zone = String::from_iter(zone.escape_debug().take(64));
-        let case = format!(
-            "a time without an offset was read as UTC, although its PostgreSQL client is in the zone {zone}"
-        );
-        let warning = format!("{case}: {}", PostgresSessions::ZONE_REMEDY);
-        let cases = &self.0.node.postgres.ignored_zones;
-        cases.note(case);
-        if let Some(times) = cases.log.due() {
-            tracing::warn!("{warning}{times}");
-        }
-        Some(warning)
-    }
 }
 
 pub(super) fn isolated() -> Error {

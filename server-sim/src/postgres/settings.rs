@@ -1,9 +1,8 @@
 //! Passes the settings of a session to its statements.
 
-use crate::edition::EditionValues;
 use crate::query;
 use hstream_pgwire::{Error, Settings, code};
-use hstream_query::internal::{SessionSettings, SettingRow};
+use hstream_query::engine::{SessionSettings, SettingRow};
 use hstreamdb_proto::parse::sql;
 
 /// The settings with which a statement is bound.
@@ -14,10 +13,7 @@ pub(super) fn for_statement(settings: &Settings) -> query::Settings {
         refuses_utc_dates: !settings.allows_utc_dates(),
         ..query::Settings::POSTGRESQL
     };
-    EditionValues(settings.edition())
-        .apply_to_session(chosen)
-        .in_zone(settings.style().zone)
-        .with_date_order(settings.style().order)
+    chosen.in_zone(settings.style().zone).with_date_order(settings.style().order)
 }
 
 /// The error for a name without a schema at the start of `text`, if the path lacks `public`.

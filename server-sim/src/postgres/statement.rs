@@ -16,9 +16,7 @@ use futures::future::BoxFuture;
 use hstream_pgwire::{
     self as pgwire, Column, Description, Error, Handle, Kind, Outcome, Parameters, Result, Settings,
 };
-use hstream_query::internal::{
-    ParameterSet, ResultColumn, Session, SessionFacts, SessionUse, TypedParameters,
-};
+use hstream_query::engine::{ParameterSet, ResultColumn, Session, SessionFacts, SessionUse, TypedParameters};
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use parking_lot::Mutex;
 use std::sync::atomic::Ordering::Relaxed;
@@ -81,12 +79,9 @@ impl SessionStatement {
         }
         let node = self.caller.access()?;
         let sql = &*self.described.sql;
-        let engine = queries(&node)
-            .and_then(|queries| queries.context().engine())
-            .map_err(|error| pg_error(&error, ""))?;
-        let offset = self
-            .unqualified_name
-            .get_or_init(|| in_place(sql.len(), || engine.internals().unqualified_name(sql)));
+        let engine = queries(&node).map_err(|error| pg_error(&error, ""))?.context().engine();
+        let offset =
+            self.unqualified_name.get_or_init(|| in_place(sql.len(), || engine.unqualified_name(sql)));
         offset.and_then(|offset| sql.get(offset..)).map_or(Ok(()), |rest| Err(outside_search_path(rest)))
     }
 
@@ -207,10 +202,6 @@ impl pgwire::Statement for SessionStatement {
 
     fn reads_rows(&self) -> bool {
         matches!(&self.described.action, Action::Select { query, .. } if !query.sources.is_empty())
-    }
-
-    fn reads_local_time(&self) -> bool {
-        self.described.reads_local_time
     }
 
     fn text(&self) -> Option<&str> {

@@ -5,7 +5,6 @@ use super::forwarding::{Destination, Role, forward};
 use super::origin::Origin;
 use super::peer::untyped_client;
 use super::placement;
-use super::released_texts;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Kind;
 use crate::error::{Class, Result, ServerError};
@@ -138,7 +137,7 @@ pub(super) fn server_error(status: Status) -> ServerError {
     let error = ServerError::from_wire(status.code(), status.message());
     let trailers = status.metadata();
     let Some(diagnosis) = Diagnosis::read(trailers) else { return error };
-    let is_explained = trailers.contains_key(IS_EXPLAINED) || released_texts::is_explained(&error);
+    let is_explained = trailers.contains_key(IS_EXPLAINED);
     let error = error.with_diagnosis(diagnosis).with_violation(Violation::read(trailers));
     if is_explained { error.with_explanation() } else { error }
 }
@@ -161,19 +160,14 @@ mod tests {
 
     #[test]
     fn an_error_of_another_node_keeps_its_subject() {
-        let unknown_to_0_9 = ServerError::explained(Class::ServerNotAvailable, "the table is busy");
-        assert_eq!(server_error(status(unknown_to_0_9.clone())), unknown_to_0_9);
         for error in [
+            ServerError::explained(Class::ServerNotAvailable, "the table is busy"),
             ServerError::new(Class::ViewExists, "v"),
             ServerError::explained(Class::ViewExists, "v is a table"),
             ServerError::new(Class::ServerNotAvailable, "the server is stopping"),
             ServerError::explained(Class::ServerNotAvailable, "view v is not ready: it is busy; try again"),
         ] {
-            let mut sent = status(error.clone());
-            assert_eq!(server_error(sent.clone()), error);
-            // Release 0.9 lacks this trailer.
-            sent.metadata_mut().remove(IS_EXPLAINED);
-            assert_eq!(server_error(sent), error);
+            assert_eq!(server_error(status(error.clone())), error);
         }
     }
 

@@ -17,6 +17,5 @@ pub(crate) mod origin;
 pub(crate) mod paths;
 pub(crate) mod peer;
 pub(crate) mod placement;
-mod released_texts;
 pub(crate) mod remote_result;
 pub(crate) mod table_rows;

@@ -5,8 +5,7 @@ use crate::error::ServerError;
 use crate::node_state::access::Access;
 use crate::query::TableStatement;
 use crate::query::{Action, Parsed, QueryTarget, TableChange};
-use hstream_query::engine::Kind;
-use hstream_query::internal::SourceTables;
+use hstream_query::engine::{Kind, SourceTables};
 
 /// Describes a statement, or returns `None` if it only reads or inserts into a stream.
 pub(super) fn change(node: &Access, action: &Action, parsed: &Parsed) -> Option<Change> {

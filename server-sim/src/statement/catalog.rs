@@ -10,8 +10,7 @@ use crate::operations::query::{self, queries};
 use crate::operations::query_progress::{live_queries, live_query};
 use crate::operations::{connector, stream, view};
 use crate::query::{Definition, QueryDetails, invalid_sql};
-use hstream_query::engine::{Context, Kind, Query};
-use hstream_query::internal::SchemaKind;
+use hstream_query::engine::{Context, Kind, Query, SchemaKind};
 use hstreamdb_proto::api::{self as wire, TaskStatusPb};
 use serde_json::{Value, json};
 
@@ -31,7 +30,7 @@ pub(super) async fn show(node: &Access, kind: Kind) -> Result<Reply> {
 }
 
 pub(super) fn functions(node: &Access) -> Result<Reply> {
-    let functions = queries(node)?.context().engine()?.functions().into_iter().map(|function| {
+    let functions = queries(node)?.context().engine().functions().into_iter().map(|function| {
         json!({
             "name": function.name,
             "category": function.category,
@@ -116,8 +115,7 @@ async fn describe_kind(node: &Access, kind: Kind, name: &str) -> Result<Reply> {
 pub(super) fn describe_select(node: &Access, query: &Query, context: &Context) -> Result<Reply> {
     let schema = queries(node)?
         .context()
-        .engine()?
-        .internals()
+        .engine()
         .result_schema(query, context)
         .map_err(|error| invalid_sql(&error))?;
     let columns = columns_json(schema.as_ref().filter(|schema| schema.is_declared()));
@@ -146,7 +144,7 @@ fn describe_query(node: &Access, definition: &Definition, kind: &str, name: &str
     if let Some(table) = schema.filter(|schema| schema.kind == SchemaKind::Table) {
         (description["isTable"], description["primaryKey"]) = (true.into(), json!(table.primary_key));
         let (query, context) = queries.stored(definition)?;
-        if let Some(table) = queries.context().engine()?.internals().table(&query, &context) {
+        if let Some(table) = queries.context().engine().table(&query, &context) {
             description["defaultColumns"] = json!(table.default_columns);
             description["changeColumn"] = json!(table.change_column);
         }

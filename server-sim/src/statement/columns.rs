@@ -7,7 +7,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::io::ConnectorKind;
 use crate::node_state::access::Access;
 use crate::stream::check_name;
-use hstream_query::internal::{ColumnChange, Schema, SchemaKind, changed_schema};
+use hstream_query::engine::{ColumnChange, Schema, SchemaKind, changed_schema};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;

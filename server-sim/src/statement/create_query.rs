@@ -27,17 +27,14 @@ pub(super) async fn create_query(node: &Access, creation: &QueryCreation, parsed
         .with_warnings(queries.advice(&created).await)
         .with_warnings(doubled)
         .with_warnings(queries.rebuild_warning(&created.id));
-    // Clients of 0.8 send `INSERT` and strict statements to `Execute`, and turn its warnings into rows.
-    let can_warn =
-        parsed.settings.from_earliest || (created.result.made.is_some() && parsed.settings.strict.is_none());
-    if can_warn && !chose_start {
+    if parsed.settings.from_earliest && !chose_start {
         reply.side_warnings.extend(queries.skipped_by_stream_query(&created));
     }
     // Dropping a view and creating it again would otherwise be a silent way around a refused replacement.
     if parsed.settings.keeps_totals {
         reply.side_warnings.extend(queries.trimmed_before_view(&created, replaced.as_deref()));
     }
-    // With the edition, the same statement over a table runs once, and fills the columns by position.
+    // The same statement over a table runs once, and fills the columns by position.
     if parsed.settings.from_earliest
         && creation.into == QueryTarget::Stream
         && !parsed.outline.words.has("EMIT")

@@ -3,24 +3,21 @@
 use super::catalog::stream_json;
 use super::columns::columns_json;
 use super::outcome::Reply;
-use crate::error::{Class, Result};
+use crate::error::{Class, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::operations::stream;
 use crate::query::{Parsed, StreamCreation};
-use hstream_query::internal::Schema;
+use hstream_query::engine::Schema;
 use hstreamdb_proto::management::{ChosenStreamSettings, Comparison, CreateLimitedStreamRequest};
-
-/// Default retention of a stream created by SQL, in seconds.
-const DEFAULT_RETENTION_SECS: u32 = 7 * 24 * 3600;
 
 /// Creates a stream. With `if_not_exists`, an existing stream gives no row, or warnings if its settings or columns
 /// differ.
 pub(super) async fn create_stream(node: &Access, creation: StreamCreation, parsed: &Parsed) -> Result<Reply> {
     let StreamCreation { name, schema, options, retention_bytes, idempotency_window_secs, if_not_exists } =
         creation;
+    let refuses_differences = !if_not_exists && parsed.refuses_differences();
     let if_not_exists = if_not_exists || parsed.accepts_existing();
-    let default_secs = if parsed.settings.keeps_records { 0 } else { DEFAULT_RETENTION_SECS };
     let chosen = ChosenStreamSettings {
         replication_factor: options.replicate,
         backlog_duration_secs: options
@@ -33,7 +30,7 @@ pub(super) async fn create_stream(node: &Access, creation: StreamCreation, parse
     let request = CreateLimitedStreamRequest {
         stream_name: name.clone(),
         replication_factor: chosen.replication_factor,
-        backlog_duration_secs: chosen.backlog_duration_secs.unwrap_or(default_secs),
+        backlog_duration_secs: chosen.backlog_duration_secs.unwrap_or(0),
         shard_count: chosen.shard_count.unwrap_or(1),
         retention_bytes: retention_bytes.unwrap_or(0),
         idempotency_window_secs,
@@ -56,12 +53,14 @@ pub(super) async fn create_stream(node: &Access, creation: StreamCreation, parse
                 streams.retention_bytes(&existing),
                 Some(streams.idempotency_window_secs(&existing)),
             ) {
-                // Released programs rely on the statement succeeding.
                 Comparison::Differs(text) | Comparison::Conflicts(text) => Some(text),
                 Comparison::Same => None,
             };
             let columns =
                 schema.and_then(|wanted| other_columns(&name, &wanted, streams.schema(&existing).as_deref()));
+            if refuses_differences && let Some(difference) = settings.as_ref().or(columns.as_ref()) {
+                return Err(ServerError::explained(Class::StreamExists, difference.clone()));
+            }
             Ok(Reply::default().with_warnings(settings).with_warnings(columns))
         }
         Err(error) => Err(error),

@@ -1,10 +1,10 @@
 //! Applies `IF_NOT_EXISTS` to queries and connectors, and gives sinks their default. The node that the client has
-//! called does so, because the owner may run an earlier release.
+//! called does so, because the owner applies no defaults.
 
 use super::create_query::created_row;
 use super::outcome::Reply;
 use super::owner;
-use crate::error::{Code, Result};
+use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::connector;
 use crate::operations::query::queries;
@@ -29,19 +29,26 @@ async fn create_missing_query(node: &Access, call: &Call, action: Action, parsed
     let queries = queries(node)?;
     let new = parsed.new_statement(action.clone()).ok();
     // The clause `IF NOT EXISTS` returns a row only for a new resource.
-    let has_row = !matches!(&action, Action::CreateQuery(creation) if creation.if_not_exists);
+    let has_clause = matches!(&action, Action::CreateQuery(creation) if creation.if_not_exists);
     let find = || {
-        let (stored, warning) = queries.accepted(node.caller(), new.as_ref()?, parsed)?;
-        Some(if has_row { created_row(&stored) } else { Reply::default() }.with_warnings(warning))
+        let (stored, difference) = queries.accepted(node.caller(), new.as_ref()?, parsed)?;
+        Some(match difference {
+            Some(difference) if !has_clause && parsed.refuses_differences() => {
+                let class = if stored.is_view { Class::ViewExists } else { Class::StreamExists };
+                Err(ServerError::explained(class, difference))
+            }
+            _ if has_clause => Ok(Reply::default().with_warnings(difference)),
+            _ => Ok(created_row(&stored).with_warnings(difference)),
+        })
     };
     if let Some(reply) = find() {
-        return Ok(reply);
+        return reply;
     }
     match owner::run(node, call, action, parsed).await {
         // A concurrent statement has created it.
         Err(error) if error.code() == Code::AlreadyExists => {
             queries.refresh_names().await;
-            find().ok_or(error)
+            find().unwrap_or(Err(error))
         }
         reply => reply,
     }
@@ -67,7 +74,12 @@ async fn create_connector(
         && parsed.accepts_existing()
         && let Some((_, difference)) = connector::existing(node, &given).await
     {
-        return Ok(created.unwrap_or_default().with_warnings(difference));
+        return match difference {
+            Some(difference) if !if_not_exists && parsed.refuses_differences() => {
+                Err(ServerError::explained(Class::ConnectorExists, difference))
+            }
+            _ => Ok(created.unwrap_or_default().with_warnings(difference)),
+        };
     }
     created
 }

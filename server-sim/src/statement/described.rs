@@ -9,8 +9,7 @@ use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::{Action, Definition, Parsed, Settings, SqlText, in_place, without_stalling};
 use bytes::Bytes;
-use hstream_query::engine::Output;
-use hstream_query::internal::{Description, ResultColumn, SessionUse, TypedParameters, Zone, ZoneUse};
+use hstream_query::engine::{Description, Output, ResultColumn, SessionUse, TypedParameters, Zone};
 use hstreamdb_proto::parse::sql::RowChange;
 use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
@@ -30,8 +29,6 @@ pub(crate) struct Described {
     pub types: Arc<[Option<PgType>]>,
     /// Unless it is `None`, a run needs [`Prepared::with_session`].
     pub session_use: SessionUse,
-    /// Whether it turns a date, or a time without an offset, into an instant.
-    pub reads_local_time: bool,
     /// The session is no part of a stored definition.
     has_session: bool,
     basis: Mutex<Arc<Basis>>,
@@ -69,8 +66,8 @@ impl Described {
         settings: Settings,
     ) -> Result<Described> {
         let queries = queries(node)?;
-        let engine = queries.context().engine()?;
-        let plain = in_place(sql.len(), || engine.internals().plain_spelling(sql));
+        let engine = queries.context().engine();
+        let plain = in_place(sql.len(), || engine.plain_spelling(sql));
         let sql = plain.as_deref().unwrap_or(sql);
         let mut types =
             Vec::from_iter(given.iter().map(|given| given.filter(|one| one.base != Base::Unknown)));
@@ -127,7 +124,6 @@ impl Described {
             sql,
             types: types.into(),
             session_use,
-            reads_local_time: zone_uses.has(ZoneUse::LocalTime),
             has_session,
             basis,
         })
@@ -162,13 +158,13 @@ impl Described {
         }
         let is_current = |action| basis.has_views(&queries.views_of(action));
         if basis.has_plan && basis.settings == settings && is_current(&self.action) {
-            let engine = queries.context().engine()?.internals();
+            let engine = queries.context().engine();
             let mut parsed = basis.parsed.clone();
             parsed.context.typed_parameters = Some(values.clone());
             let action = match &self.action {
                 Action::ChangeTable(_) => {
                     let bind = || engine.prepared_change(&parsed.context);
-                    without_stalling(&self.sql, &parsed.context, bind).map(Action::of).transpose()?
+                    without_stalling(&self.sql, &parsed.context, bind)
                 }
                 read => Some(read.clone()),
             };

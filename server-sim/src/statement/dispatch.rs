@@ -79,7 +79,7 @@ pub(super) async fn run(node: &Access, call: &Call, action: Action, parsed: &Par
         Action::Insert { stream, records } => insert::insert(node, &stream, &records, &parsed.context).await,
         Action::AppendSelected(statement) => Box::pin(insert::insert_selected(node, &statement)).await,
         Action::Explain(query) => {
-            let (plan, warnings) = queries(node)?.explain(node.caller(), &query, parsed).await?;
+            let (plan, warnings) = queries(node)?.explain(node.caller(), &query, parsed)?;
             let plan = indexes::plan(node, &query, parsed).unwrap_or(plan);
             Ok(Reply::row("explain", plan).with_warnings(warnings))
         }

@@ -10,7 +10,7 @@ use crate::records::decoder::Unpacked;
 use crate::shard_tail::{largest, newest};
 use crate::store::StoredBatch;
 use hstream_query::Engine;
-use hstream_query::internal::{Schema, SchemaColumn};
+use hstream_query::engine::{Schema, SchemaColumn};
 use hstreamdb_proto::label::SqlValue;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -72,7 +72,7 @@ pub(super) async fn sample(
     );
     shards.truncate(MAX_SHARDS);
     let per_shard = MAX_RECORDS / shards.len().max(1);
-    let engine = queries(node)?.context().engine()?;
+    let engine = &queries(node)?.context().engine;
     let mut sample =
         Sample { declaration: schema.map(|schema| (schema.clone(), engine.clone())), ..Sample::default() };
     for shard in shards {
@@ -154,7 +154,7 @@ impl Sample {
                 self.records += 1;
                 if let Some((schema, engine)) =
                     self.declaration.as_ref().filter(|_| record.len() <= MAX_RECORD_BYTES)
-                    && let Err(why) = engine.internals().check_record(schema, record)
+                    && let Err(why) = engine.check_record(schema, record)
                 {
                     self.misfits.get_or_insert((0, why.into())).0 += 1;
                 }

@@ -8,8 +8,7 @@ use crate::node_state::access::Access;
 use crate::operations::detached::run_detached;
 use crate::operations::query::queries;
 use crate::query::{Action, Definition, Parsed, invalid_sql, missing_column, without_stalling};
-use hstream_query::engine::Query;
-use hstream_query::internal::{Cause, CreateIndex, DropIndex, IndexedSource};
+use hstream_query::engine::{Cause, CreateIndex, DropIndex, IndexedSource, Query};
 use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 
@@ -66,14 +65,15 @@ pub(super) async fn create(node: &Access, new: CreateIndex, parsed: &Parsed) -> 
     let (Some(view), Some(name)) = (view_named(node, &new.relation), &new.name) else {
         return skip(node, &new);
     };
-    if !new.if_not_exists && !parsed.accepts_existing() {
-        let text = format!("relation \"{name}\" already exists");
-        return Err(ServerError::plain(Code::AlreadyExists, text));
-    }
     let wanted = || new.columns.iter().map(|(column, _)| column.name.to_ascii_lowercase());
     let is_same = view.indexes.iter().any(|index| {
         index.name == *name && wanted().eq(index.key().iter().map(|column| column.to_ascii_lowercase()))
     });
+    let is_accepted = parsed.accepts_existing() && (is_same || !parsed.refuses_differences());
+    if !new.if_not_exists && !is_accepted {
+        let text = format!("relation \"{name}\" already exists");
+        return Err(ServerError::plain(Code::AlreadyExists, text));
+    }
     Ok(Reply::default().with_warnings(
         (!is_same).then(|| format!("no index was created, because {name} exists with another definition")),
     ))
@@ -135,6 +135,6 @@ pub(super) fn plan(
         let (query, context) = queries.stored(view.as_ref()?).ok()?;
         Some(IndexedSource { query, context, indexes: view?.indexes.clone() })
     });
-    let engine = queries.context().engine().ok()?.internals();
+    let engine = queries.context().engine();
     without_stalling(&select.text, context, || engine.indexed_plan(select, context, &Vec::from_iter(sources)))
 }

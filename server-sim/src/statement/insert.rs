@@ -10,8 +10,7 @@ use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::invalid_value;
 use crate::stream::Stream;
-use hstream_query::engine::{Context, Output};
-use hstream_query::internal::{ChangeClass, Schema, SchemaKind, TableStatement};
+use hstream_query::engine::{ChangeClass, Context, Output, Schema, SchemaKind, TableStatement};
 use hstream_store::condition::Priority;
 use hstream_store::now_ms;
 use hstreamdb_proto::api::RecordId;
@@ -65,8 +64,8 @@ pub(super) async fn insert(node: &Access, name: &str, rows: &[Output], context: 
     if !context.rules().knows_columns
         && let Some(schema) = streams.schema(&stream).filter(|schema| schema.kind == SchemaKind::Stream)
     {
-        let engine = queries(node)?.context().engine()?;
-        let checked = rows.iter().try_for_each(|row| engine.internals().check_record(&schema, &row.record));
+        let engine = queries(node)?.context().engine();
+        let checked = rows.iter().try_for_each(|row| engine.check_record(&schema, &row.record));
         checked.map_err(|why| invalid_value(&why))?;
     }
     queries(node)?.check_copies_can_apply(node.caller(), name, rows)?;
@@ -103,13 +102,12 @@ fn are_deletions(node: &Access, name: &str, rows: &[Output]) -> Result<bool> {
 pub(super) async fn insert_selected(node: &Access, statement: &TableStatement) -> Result<Reply> {
     let queries = queries(node)?;
     let mut batches = RowBatches::new(node, session_target(node, &statement.table).await?);
-    let engine = queries.context().engine()?;
+    let engine = queries.context().engine();
     let mut read = read_inputs(node, statement, true).await?;
     let mut fields = Vec::new();
     for result in std::mem::take(&mut read.rows).into_iter().flatten() {
         fields.clear();
         let key = engine
-            .internals()
             .write_selected(statement, &result, &mut fields)
             .map_err(|error| queries.sql_error(&error))?;
         batches.push_fields(&key, &fields)?;

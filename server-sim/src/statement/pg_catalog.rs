@@ -4,7 +4,7 @@ use crate::auth::Right;
 use crate::error::{Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use hstream_query::internal::{Relation, RelationKind, Session, SessionFacts, SessionUse, VisibleRelation};
+use hstream_query::engine::{Relation, RelationKind, Session, SessionFacts, SessionUse, VisibleRelation};
 use hstreamdb_proto::parse::sql::{Token, TokenKind, code};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -47,7 +47,7 @@ fn with_own_names(node: &Access, sql: &str) -> Option<String> {
         return None;
     }
     let queries = queries(node).ok()?;
-    let engine = queries.context().engine().ok()?.internals();
+    let engine = queries.context().engine();
     let own_name = |token: &Token<'_>| {
         token.text.trim_start_matches('"').get(..3).filter(|start| start.eq_ignore_ascii_case("pg_"))?;
         let name =
@@ -77,7 +77,7 @@ fn with_own_names(node: &Access, sql: &str) -> Option<String> {
 /// Takes the state that one run of a statement reads.
 ///
 /// # Errors
-/// UNIMPLEMENTED if the node has no SQL engine; the error of [`Session::charge`].
+/// The error of [`Session::charge`].
 pub(crate) async fn session(node: &Access, needs: SessionUse, facts: SessionFacts) -> Result<Arc<Session>> {
     let session = Session::new(facts, node.caller().rights().allow_somewhere(Right::Manage));
     if needs < SessionUse::Relations {

@@ -12,7 +12,7 @@ use crate::operations::query::queries;
 use crate::query::{Action, NewStatement, Parsed, QueryTarget, SqlText, in_place};
 use crate::routing::call::Call;
 use futures::future::BoxFuture;
-use hstream_query::internal::{SourceTables, TypedParameters};
+use hstream_query::engine::{SourceTables, TypedParameters};
 use std::sync::Arc;
 use tokio::time::{Instant, timeout};
 
@@ -38,7 +38,7 @@ impl Prepared {
     /// Parses a statement. Only a finite `SELECT` and a new query may have a namespace.
     ///
     /// # Errors
-    /// [`Class::InvalidQuerySql`], [`Class::PermissionDenied`]; UNIMPLEMENTED if the node has no SQL engine.
+    /// [`Class::InvalidQuerySql`], [`Class::PermissionDenied`].
     pub(crate) async fn new(node: &Access, text: SqlText<'_>) -> Result<Prepared> {
         // Another node would take these parameters for those of a session.
         if TypedParameters::is_encoded(text.parameters) {
@@ -91,8 +91,8 @@ impl Prepared {
     }
 
     /// Applies the setting `keeps_totals` to a statement that does not use [`Prepared::run`].
-    pub(crate) async fn protect_totals(&mut self) -> Result<()> {
-        queries(&self.node)?.protect_totals(self.node.caller(), &self.action, &mut self.parsed).await
+    pub(crate) fn protect_totals(&mut self) -> Result<()> {
+        queries(&self.node)?.protect_totals(self.node.caller(), &self.action, &mut self.parsed)
     }
 
     /// Returns the statement of a query that its caller names itself.
@@ -114,7 +114,7 @@ impl Prepared {
     }
 
     /// Lets a finite `SELECT` read PostgreSQL's catalog. It then runs on this node.
-    pub(crate) fn with_session(mut self, session: Arc<hstream_query::internal::Session>) -> Prepared {
+    pub(crate) fn with_session(mut self, session: Arc<hstream_query::engine::Session>) -> Prepared {
         self.parsed.context.session = Some(session);
         self
     }

@@ -1,6 +1,6 @@
 //! Proposes declared columns for the values that fields have in a sample.
 
-use hstream_query::internal::{Schema, SchemaColumn, SchemaKind, quoted_name};
+use hstream_query::engine::{Schema, SchemaColumn, SchemaKind, quoted_name};
 use hstreamdb_proto::label::SqlValue;
 use hstreamdb_proto::label::chrono::{DateTime, NaiveDate, NaiveDateTime, NaiveTime};
 

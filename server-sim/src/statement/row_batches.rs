@@ -8,7 +8,7 @@ use crate::records::encoder::{Batch, added_len};
 use crate::store::{Lsn, ShardId};
 use crate::stream::Stream;
 use futures::StreamExt as _;
-use hstream_query::internal::check_space;
+use hstream_query::engine::check_space;
 use hstream_store::condition::Priority;
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::sql_value::struct_codec::{nested, text};

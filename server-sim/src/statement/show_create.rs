@@ -7,8 +7,7 @@ use crate::node_state::access::Access;
 use crate::operations::query::queries;
 use crate::query::Definition;
 use crate::stream::{Stream, Streams, check_name};
-use hstream_query::engine::Kind;
-use hstream_query::internal::quoted_name;
+use hstream_query::engine::{Kind, quoted_name};
 use hstreamdb_proto::parse::sql::code;
 use serde_json::{Value, json};
 
@@ -83,7 +82,7 @@ fn further_options(streams: &Streams, stream: &Stream) -> String {
 
 /// Returns the statement that gives the stream of a table or a query its current settings, if they have changed.
 fn changed_settings(node: &Access, query: &Definition) -> Option<String> {
-    let (id, secs) = query.created_stream(&**queries(node).ok()?.context().engine().ok()?)?;
+    let (id, secs) = query.created_stream(queries(node).ok()?.context().engine())?;
     let streams = &node.as_server().streams;
     let stream = streams.by_id(id).filter(|stream| !stream.archived)?;
     let further = further_options(streams, &stream);

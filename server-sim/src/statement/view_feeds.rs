@@ -11,7 +11,7 @@ use crate::operations::query_progress::live_query;
 use crate::routing::placement::without_redirect;
 use crate::stream::check_name;
 use hstream_connectors::view_feed::{ViewFeeds, ViewHealth};
-use hstream_query::internal::{Conformer, Schema, SchemaColumn};
+use hstream_query::engine::{Conformer, Schema, SchemaColumn};
 use std::sync::Weak;
 
 /// The feeds of the cluster. The reference is weak, because the node owns its connectors.
@@ -126,7 +126,7 @@ impl ViewFeeds for ClusterFeeds {
     fn conformer(&self, schema: &Schema) -> Result<Conformer> {
         let node = self.access(Principal::anonymous())?;
         let queries = &node.as_server().queries;
-        queries.context().engine()?.internals().conformer(schema).map_err(|error| queries.sql_error(&error))
+        queries.context().engine().conformer(schema).map_err(|error| queries.sql_error(&error))
     }
 
     async_method!(

@@ -9,7 +9,7 @@ use crate::operations::query::queries;
 use crate::query::DryRun;
 use crate::routing::call::Call;
 use crate::task::DesiredState;
-use hstream_query::internal::StatePolicy;
+use hstream_query::engine::StatePolicy;
 use hstreamdb_proto::extension::{RESET_CONNECTOR_STREAM, ResetConnectorStreamRequest};
 use std::sync::Arc;
 

@@ -1,8 +1,10 @@
 //! Tests of clusters whose nodes differ in their default SQL dialect, or in their release.
 
 use crate::cluster::support::{DEADLINE, Wire, cluster, wire};
-use hstream_query::engine::{Command, Context, Dialect, Engine, Operator, Query, SqlError};
-use hstream_query::internal::{Binding, FeatureNames, Planner, Release, WithDefaultDialect};
+use hstream_query::WithDefaultDialect;
+use hstream_query::engine::{
+    Action, Binding, Context, Dialect, Engine, FeatureNames, Operator, Query, Release, SqlError,
+};
 use hstream_server::local_cluster::TestCluster;
 use hstream_sql::Sql;
 use hstream_testkit::eventually;
@@ -27,7 +29,7 @@ impl Engine for NextRelease {
         Sql.dialect()
     }
 
-    fn parse(&self, text: &str, context: &Context) -> Result<Command, SqlError> {
+    fn parse(&self, text: &str, context: &Context) -> Result<Action, SqlError> {
         Sql.parse(text, context)
     }
 
@@ -35,12 +37,10 @@ impl Engine for NextRelease {
         Sql.plan(query, context)
     }
 
-    fn planner(&self) -> &dyn Planner {
-        self
+    fn describe_plan(&self, query: &Query, context: &Context) -> Result<String, SqlError> {
+        Sql.describe_plan(query, context)
     }
-}
 
-impl Planner for NextRelease {
     fn release(&self) -> Release {
         NEXT
     }
@@ -65,7 +65,7 @@ fn with_flag() -> Arc<dyn Engine> {
 
 async fn restart_with(cluster: &TestCluster, node: u32, engine: Arc<dyn Engine>) -> Wire {
     cluster.stop(node).await.unwrap();
-    cluster.reconfigure(node, |config| config.sql = Some(engine)).unwrap();
+    cluster.reconfigure(node, |config| config.sql = engine).unwrap();
     cluster.restart(node).await.unwrap();
     wire(cluster, node).await
 }

@@ -4,11 +4,15 @@ use crate::cluster::lookups::{another, clients, owner, subscribe};
 use crate::cluster::node_status::command;
 use crate::cluster::support::{append, cluster, steady_cluster};
 use crate::support::consumer::Consumer;
+use crate::support::management::{alteration, manage, policy_of, rewind, shard_lag};
 use crate::support::{create, payloads, poll, refusal, special};
 use hstream_server::local_cluster::TestCluster;
-use hstreamdb::admin::{CancelOutcome, JobState, JobStatus, ListJobsOptions};
-use hstreamdb::{Client, ErrorKind, Offset, Stat, SubscriptionOptions, TaskState};
+use hstreamdb::admin::{
+    AlterSubscriptionOptions, CancelOutcome, JobState, JobStatus, ListJobsOptions, Stat, TaskState,
+};
+use hstreamdb::{Client, ErrorKind, Offset, SubscriptionOptions};
 use hstreamdb_proto::api::*;
+use hstreamdb_proto::management::{AlterSubscriptionRequest, QueueSettings, RedeliveryPolicy};
 use hstreamdb_proto::metadata::{NODE_ID, OWNER_UNREACHABLE};
 use serde_json::json;
 use tonic::{Code, Request};
@@ -65,26 +69,28 @@ async fn subscription_calls_work_through_every_node() {
 }
 
 #[tokio::test]
-async fn admin_commands_work_through_every_node() {
+async fn management_calls_and_admin_commands_work_through_every_node() {
     let cluster = steady_cluster(3).await;
     let mut wires = clients(&cluster).await;
     create(&mut wires[0], "s", 1).await;
-    for wire in &mut wires {
+    for (id, wire) in (1..).zip(&mut wires) {
+        let node = cluster.address(id).unwrap();
         // These names are placed on three different nodes. A node with more would hand one over, and refuse a call
         // that has just been forwarded to it.
         for id in ["a", "c", "g"] {
             subscribe(wire, id, "s").await;
             // A seek makes the owner claim the subscription.
-            assert_eq!(command(wire, &format!("server sub seek {id} --to latest")).await["type"], "table");
+            rewind(node, id, false).await;
         }
-        let policy = command(wire, "server sub policy a --redeliver-on-disconnect true").await;
-        assert_eq!(policy["content"]["rows"], json!([["a", "true", "0", ""]]));
-        command(wire, "server sub queue a --backoff-base-ms 5").await;
-        let policies = command(wire, "server sub policies a --exact").await;
-        assert_eq!(
-            policies["content"]["rows"],
-            json!([["a", "true", "0", "", "5", "0", "false", "false", "false"]])
-        );
+        let redelivery = Some(RedeliveryPolicy { redeliver_on_disconnect: true, ..Default::default() });
+        let change = AlterSubscriptionRequest { redeliver_on_disconnect: Some(true), ..alteration("a") };
+        assert_eq!(manage(node, change).await.unwrap().policy.unwrap().redelivery, redelivery);
+        manage(node, AlterSubscriptionRequest { backoff_base_ms: Some(5), ..alteration("a") }).await.unwrap();
+        let policy = policy_of(node, "a").await;
+        let QueueSettings { backoff_base_ms, backoff_max_ms, strict_order, shared, .. } =
+            policy.queue.unwrap();
+        assert_eq!((policy.redelivery, policy.hold_records), (redelivery, false));
+        assert_eq!((backoff_base_ms, backoff_max_ms, strict_order, shared), (5, 0, false, false));
         assert_eq!(command(wire, "server sub delete a").await["content"], "OK");
         assert_eq!(command(wire, "server sub deleteall").await["content"], "OK");
         poll("all are deleted", async || {
@@ -165,21 +171,19 @@ async fn call_for_a_frozen_owner_is_refused_unsent_and_its_lag_is_estimated() {
     let shard = create(&mut wires[0], "s", 1).await[0];
     append(&mut wires[0], shard, "a").await;
     subscribe(&mut wires[0], "sub", "s").await;
-    command(&mut wires[0], "server sub seek sub --to earliest").await;
+    rewind(cluster.address(1).unwrap(), "sub", false).await;
     let owner = owner(&mut wires[0], "sub").await;
     let mut entrance = wires[another(owner, 3) as usize - 1].clone();
-    let mut for_lag = entrance.clone();
+    let for_lag = cluster.address(another(owner, 3)).unwrap();
     cluster.pause(owner).await.unwrap();
     let delete = DeleteSubscriptionRequest { subscription_id: "sub".into(), force: true };
-    let (deleted, lag) =
-        tokio::join!(entrance.delete_subscription(delete), command(&mut for_lag, "server sub lag sub"));
+    let (deleted, lag) = tokio::join!(entrance.delete_subscription(delete), shard_lag(for_lag, "sub"));
     assert!(deleted.as_ref().unwrap_err().metadata().contains_key(OWNER_UNREACHABLE));
     let (code, body) = refusal(deleted);
     let (error, _, detail) = body.unwrap();
     assert_eq!((code, error), (Code::FailedPrecondition, ErrorCode::WrongServer as i32));
     assert!(detail.to_string().contains(&format!("node {owner}, which serves it")), "{detail}");
-    let row = &lag["content"]["rows"][0];
-    assert_eq!((&row[6], &row[7]), (&json!("1"), &json!("true")), "{lag}");
+    assert_eq!((lag.records, lag.is_estimate), (1, true), "{lag:?}");
     cluster.resume(owner).await.unwrap();
     poll("the subscription is intact", async || {
         entrance.get_subscription(GetSubscriptionRequest { id: "sub".into() }).await.is_ok()
@@ -194,16 +198,16 @@ async fn client_behind_one_address_waits_for_the_next_owner() {
     let mut wires = clients(&cluster).await;
     create(&mut wires[0], "s", 1).await;
     subscribe(&mut wires[0], "sub", "s").await;
-    command(&mut wires[0], "server sub seek sub --to earliest").await;
+    rewind(cluster.address(1).unwrap(), "sub", false).await;
     let owner = owner(&mut wires[0], "sub").await;
     let client = through(&cluster, another(owner, 3)).await;
     cluster.kill(owner).await.unwrap();
-    let (sought, commanded) = tokio::join!(
+    let (sought, altered) = tokio::join!(
         client.seek_subscription("sub", Offset::Latest, false),
-        client.admin_command("server sub policy sub --redeliver-on-disconnect true")
+        client.alter_subscription("sub", AlterSubscriptionOptions::new().redeliver_on_disconnect(true))
     );
     assert_eq!(sought.unwrap().len(), 1);
-    commanded.unwrap();
+    altered.unwrap();
     assert!(client.subscription_policy("sub").await.unwrap().redeliver_on_disconnect);
     cluster.shutdown().await;
 }

@@ -2,7 +2,9 @@
 
 use crate::cluster::support::{DEADLINE, cluster};
 use hstream_testkit::eventually;
-use hstreamdb::{Client, Offset, ResourceKind, plain_row};
+use hstreamdb::admin::ResourceKind;
+use hstreamdb::bindings::plain_row;
+use hstreamdb::{Client, Offset};
 use serde_json::{Value, json};
 
 const COUNTS: [&str; 3] = [
@@ -28,9 +30,9 @@ async fn join_with_a_remote_view_sees_all_earlier_changes_across_failovers() {
     let cluster = cluster(3).await;
     let client = Client::connect(&cluster.url()).await.unwrap();
     for sql in COUNTS {
-        client.execute_query(sql).await.unwrap();
+        client.execute(sql, ()).await.unwrap();
     }
-    client.execute_query("INSERT INTO changes (k) VALUES (0), (1), (2), (3);").await.unwrap();
+    client.execute("INSERT INTO changes (k) VALUES (0), (1), (2), (3);", ()).await.unwrap();
     let owner = async |query: &str| client.lookup_resource(ResourceKind::Query, query).await.unwrap().id;
     let mut name = String::new();
     for number in 0.. {

@@ -1,8 +1,8 @@
 //! Black-box tests of a cluster, with real nodes, sockets and the real client.
 
 mod catalog;
+mod defaults;
 mod dialects;
-mod edition;
 mod faults;
 mod forwarding;
 mod joins;

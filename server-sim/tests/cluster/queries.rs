@@ -3,10 +3,11 @@
 use crate::cluster::subscriptions::texts;
 use crate::cluster::support::{DEADLINE, Wire, append, cluster, steady_cluster, wires};
 use crate::support::{create, on_chosen_store, poll};
-use hstream_query::numbering::{Numbering, check};
+use hstream_query::test_engine::{TestEngine, check};
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;
-use hstreamdb::{Client, Offset, Record, ResourceKind, StreamOptions, plain_row};
+use hstreamdb::admin::ResourceKind;
+use hstreamdb::{Client, Offset, Record, StreamOptions};
 use hstreamdb_proto::api::{self as api, TaskStatusPb, stat_type::Stat};
 use prost_types::value::Kind;
 use std::sync::Arc;
@@ -23,7 +24,7 @@ struct Fixture {
 impl Fixture {
     async fn new() -> Fixture {
         let folder = TempDir::new().unwrap();
-        let (data_dir, sql) = (folder.path().to_owned(), Some(Arc::new(Numbering) as _));
+        let (data_dir, sql) = (folder.path().to_owned(), Arc::new(TestEngine));
         let config = NodeConfig { port: 0, internal_port: 0, data_dir, sql, ..NodeConfig::default() };
         let config = on_chosen_store(config);
         let cluster = TestCluster::builder().config(config).auto_init(true).nodes(3).start().await;
@@ -170,8 +171,8 @@ async fn running_and_paused_views_are_read_during_a_failover() {
         execute(&mut nodes[0], &format!("CREATE VIEW {view} AS SELECT COUNT(*) AS n FROM s;")).await;
     }
     let count = async |view: &str| {
-        let rows = client.execute_view_query(&format!("SELECT n FROM {view};")).await.unwrap();
-        plain_row(rows[0].clone())["n"].clone()
+        let rows = client.execute(&format!("SELECT n FROM {view};"), ()).await.unwrap();
+        rows.all().await.unwrap()[0]["n"].clone()
     };
     execute(&mut nodes[0], "INSERT INTO s (a) VALUES (1);").await;
     assert_eq!(count("paused").await, 1);
@@ -215,13 +216,13 @@ async fn a_client_learns_the_owner_of_a_table_from_its_first_change() {
         .await
         .unwrap();
     let creator = Client::connect(&cluster.url()).await.unwrap();
-    creator.execute_query("CREATE TABLE t (k INT PRIMARY KEY, n INT)").await.unwrap();
+    creator.execute("CREATE TABLE t (k INT PRIMARY KEY, n INT)", ()).await.unwrap();
     for node in creator.nodes() {
         let client = Client::connect(&format!("hstream://{}", node.address)).await.unwrap();
         // The table may still move to another node.
         poll("the client calls the owner", async || {
-            let inserted = client.execute_query("INSERT INTO t VALUES (1, 0) RETURNING k").await;
-            let error = client.execute_query("UPDATE public.t SET n = 1 / n").await.unwrap_err();
+            let inserted = client.execute("INSERT INTO t VALUES (1, 0) ON CONFLICT DO NOTHING", ()).await;
+            let error = client.execute("UPDATE public.t SET n = 1 / n", ()).await.unwrap_err();
             let owner = creator.lookup_resource(ResourceKind::Query, "t").await.unwrap().address;
             inserted.is_ok() && error.node() == Some(&*owner.to_string())
         })

@@ -2,7 +2,7 @@
 
 use crate::cluster::support::{DEADLINE, Wire, cluster, steady_cluster, wires};
 use hstream_testkit::eventually;
-use hstreamdb::plain_row;
+use hstreamdb::bindings::plain_row;
 use hstreamdb_proto::api::CommandQuery;
 use hstreamdb_proto::structure::Object;
 use serde_json::{Value, json};
@@ -39,7 +39,8 @@ async fn each_node_sees_a_change_of_columns_at_once_and_tables_survive_their_nod
         assert_eq!(rows(node, "SELECT HALF AS half, c FROM v").await, Ok(json!([{"half": 3, "c": 2}])));
     }
     cluster.kill(1).await.unwrap();
-    let insert = async || rows(&nodes[1], "INSERT INTO t (id, n) VALUES (3, 9);").await.ok();
+    let insert =
+        async || rows(&nodes[1], "INSERT INTO t (id, n) VALUES (3, 9) ON CONFLICT DO NOTHING;").await.ok();
     eventually("a row is inserted", DEADLINE, insert).await;
     let read = async || rows(&nodes[2], "SELECT half, c, n FROM v, t WHERE id = 2").await.ok();
     assert_eq!(
@@ -61,11 +62,14 @@ async fn the_losers_of_a_concurrent_create_learn_that_the_name_exists() {
         eventually("all nodes have published their release", DEADLINE, create).await;
     }
     for (sql, winners) in [
-        ("CREATE TABLE a (id BIGINT PRIMARY KEY);", 1),
+        ("CREATE TABLE a (id BIGINT PRIMARY KEY) WITH (IF_NOT_EXISTS = FALSE);", 1),
         ("CREATE TABLE IF NOT EXISTS b (id BIGINT PRIMARY KEY);", 3),
-        ("CREATE VIEW c AS SELECT id FROM t;", 1),
+        ("CREATE VIEW c AS SELECT id FROM t WITH (IF_NOT_EXISTS = FALSE);", 1),
         ("CREATE VIEW IF NOT EXISTS d AS SELECT id FROM t;", 3),
-        ("CREATE STREAM e AS SELECT id FROM t;", 1),
+        ("CREATE STREAM e AS SELECT id FROM t WITH (IF_NOT_EXISTS = FALSE);", 1),
+        ("CREATE TABLE f (id BIGINT PRIMARY KEY);", 3),
+        ("CREATE VIEW g AS SELECT id FROM t;", 3),
+        ("CREATE STREAM h AS SELECT id FROM t;", 3),
     ] {
         let outcomes = futures::future::join_all(nodes.iter().map(|node| rows(node, sql))).await;
         let errors: Vec<String> = outcomes.into_iter().filter_map(Result::err).collect();
@@ -84,7 +88,7 @@ async fn a_graceful_stop_leaves_no_outcome_unknown() {
     let nodes = wires(&cluster).await;
     for sql in [
         "CREATE TABLE IF NOT EXISTS t (id INT PRIMARY KEY, n INT);",
-        "INSERT INTO t VALUES (1, 0) WITH (WAIT = TRUE);",
+        "INSERT INTO t VALUES (1, 0) ON CONFLICT DO NOTHING;",
     ] {
         for node in &nodes {
             eventually("all nodes have published their release", DEADLINE, async || {

@@ -31,9 +31,9 @@ async fn capture(client: &Client, postgres: &Postgres, more: &str) {
         r#"CREATE SOURCE CONNECTOR shop FROM postgresql WITH ("host" = '127.0.0.1', "port" = {port}, "user" = 'tester',
            "password" = '{password}', "database" = 'postgres', "table" = 'orders', "stream" = 'changes'{more});"#
     );
-    client.execute_query(&create).await.unwrap();
+    client.execute(&create, ()).await.unwrap();
     client
-        .execute_query("CREATE TABLE orders (id INTEGER PRIMARY KEY, version BIGINT) FROM changes;")
+        .execute("CREATE TABLE orders (id INTEGER PRIMARY KEY, version BIGINT) FROM changes;", ())
         .await
         .unwrap();
 }
@@ -123,7 +123,7 @@ async fn every_key_ends_on_its_newest_row_after_kills() {
     postgres.query("TRUNCATE orders; INSERT INTO orders VALUES (1, 1), (2, 2)");
     until_equal(&client, &postgres).await;
     assert_eq!(postgres.query(LEFT), [["1", "1"]]);
-    client.execute_query("DROP CONNECTOR shop;").await.unwrap();
+    client.execute("DROP CONNECTOR shop;", ()).await.unwrap();
     assert_eq!(postgres.query(LEFT), [["0", "0"]]);
 }
 
@@ -255,7 +255,7 @@ async fn tables_and_views_follow_the_migrations_of_their_source() {
         "CREATE VIEW total AS SELECT SUM(version) AS n FROM x_orders;",
         "CREATE VIEW wide AS SELECT * FROM x_orders;",
     ] {
-        client.execute_query(statement).await.unwrap();
+        client.execute(statement, ()).await.unwrap();
     }
     postgres
         .query("ALTER TABLE orders RENAME version TO edition; UPDATE orders SET edition = 7 WHERE id = 1");

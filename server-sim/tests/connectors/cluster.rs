@@ -6,7 +6,10 @@ use super::notes::{Notes, processes_below};
 use crate::support::{Client as Wire, connect};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, free_port};
-use hstreamdb::{Client, ConnectorInfo, ConnectorKind, ConnectorState, Offset};
+use hstreamdb::{
+    Client, Offset,
+    admin::{ConnectorInfo, ConnectorKind, ConnectorState},
+};
 use hstreamdb_proto::api::*;
 use hstreamdb_proto::extension::{InspectConnectorRequest, LIST_SOURCE_STREAMS, ListSourceStreamsResponse};
 use rand::Rng as _;
@@ -207,7 +210,7 @@ async fn inspections_are_forwarded_and_resets_and_view_sinks_survive_failover() 
 
     let view =
         "CREATE VIEW seen AS SELECT id, COUNT(*) AS n FROM people_items GROUP BY id WITH (START = EARLIEST);";
-    client.execute_query(view).await.expect("it is created");
+    client.execute(view, ()).await.expect("it is created");
     let own = json!({"notes": cluster.notes.folder("lake"), "file": cluster.file("lake")});
     let config = json!({"config": own, "view": "seen", "state_every": "200ms"}).to_string();
     client.create_connector("lake", ConnectorKind::Sink, TARGET, &config).await.expect("it is created");

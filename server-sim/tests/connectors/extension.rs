@@ -5,7 +5,7 @@ use super::lag::scrape;
 use super::restoring;
 use crate::support::{read_all, shards};
 use hstream_testkit::{Store, eventually};
-use hstreamdb::{Client, ConnectorKind, ErrorKind};
+use hstreamdb::{Client, ErrorKind, admin::ConnectorKind};
 use hstreamdb_proto::api::BatchHStreamRecords;
 use prost::Message as _;
 use serde_json::{Value, json};
@@ -241,8 +241,8 @@ async fn the_retained_log_of_a_paused_source_is_shown_without_secrets() {
     let mut node = start(Store::default()).await;
     let database = create(&node, "shop", json!({"password": "hunter2"}), json!({})).await;
     until_line(&node, "shop", "retains 0 bytes").await;
-    let rows = node.library().await.execute_query("PAUSE CONNECTOR shop;").await.unwrap();
-    assert!(json!(rows)[0]["warning"].as_str().unwrap().contains("keeps its log while"), "{rows:?}");
+    let warnings = node.library().await.execute("PAUSE CONNECTOR shop;", ()).await.unwrap().warnings();
+    assert!(warnings[0].message.contains("keeps its log while"), "{warnings:?}");
     node.kill();
     database.write(1..=7);
     node.start_again().await;
@@ -269,8 +269,7 @@ async fn a_source_that_cannot_clean_up_stays_until_that_is_possible_or_skipped()
         let database = create(&node, name, json!({}), json!({})).await;
         database.until_confirmed(0).await;
         database.set_down(true);
-        let refused =
-            node.library().await.execute_query(&format!("DROP CONNECTOR {name};")).await.unwrap_err();
+        let refused = node.library().await.execute(&format!("DROP CONNECTOR {name};"), ()).await.unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::FailedPrecondition);
         assert!(
             ["the database is down", "cleanup=false"].iter().all(|text| refused.message().contains(text)),
@@ -389,6 +388,6 @@ async fn the_retained_log_is_still_measured_after_the_token_is_removed() {
     // A request causes the next measurement at once.
     operator.pause_connector("shop").await.unwrap();
     until("the database retains 7.0 kB").await;
-    let shown = format!("{:?}", operator.execute_query("SHOW CONNECTORS;").await.unwrap());
+    let shown = format!("{:?}", operator.execute("SHOW CONNECTORS;", ()).await.unwrap().all().await.unwrap());
     assert!(shown.contains("dockerStatus") && shown.contains("retains 7.0 kB"), "{shown}");
 }

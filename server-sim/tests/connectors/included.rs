@@ -3,7 +3,10 @@
 use super::io_node::{IoNode, TIMEOUT, allowed, append_items, counted, fixture, python};
 use crate::support::{create, poll, shards};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually};
-use hstreamdb::{Client, ConnectorKind, ConnectorState, ErrorKind};
+use hstreamdb::{
+    Client, ErrorKind,
+    admin::{ConnectorKind, ConnectorState},
+};
 use serde_json::{Value, json};
 use std::fs;
 use std::net::TcpListener;

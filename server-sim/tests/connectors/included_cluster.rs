@@ -5,7 +5,10 @@ use super::io_node::TIMEOUT;
 use crate::support::{connect, create};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, free_port};
-use hstreamdb::{Client, ConnectorKind, ConnectorState};
+use hstreamdb::{
+    Client,
+    admin::{ConnectorKind, ConnectorState},
+};
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

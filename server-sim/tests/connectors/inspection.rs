@@ -3,7 +3,7 @@
 use super::io_node::{IoNode, TARGET};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use hstreamdb::{ConnectorKind, Error, ErrorKind};
+use hstreamdb::{Error, ErrorKind, admin::ConnectorKind};
 use serde_json::{Value, json};
 
 pub fn reason(error: &Error) -> &str {

@@ -379,8 +379,8 @@ impl Drop for IoNode {
 
 /// Returns the rows of a finite `SELECT`, without type labels.
 pub async fn select(client: &hstreamdb::Client, sql: &str) -> hstreamdb::Result<Vec<Value>> {
-    let rows = client.execute_query(sql).await?.into_iter().map(hstreamdb::plain_row);
-    Ok(rows.filter_map(|mut row| row.remove("SELECTVIEW")).collect())
+    let rows = client.execute(sql, ()).await?.all().await?;
+    Ok(rows.into_iter().map(Value::Object).collect())
 }
 
 /// Returns the number of delivered records that a connector reports.

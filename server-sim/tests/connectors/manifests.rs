@@ -3,7 +3,7 @@
 
 use super::io_node::{IoNode, fixture, python};
 use hstream_testkit::Store;
-use hstreamdb::ConnectorKind;
+use hstreamdb::admin::ConnectorKind;
 use hstreamdb_proto::api::Connector;
 use serde_json::{Value, json};
 use std::path::Path;

@@ -148,7 +148,7 @@ async fn create_tables_outlives_its_node_and_its_tables_warn_without_their_sourc
         select(&client, "SELECT id FROM x_children;").await.ok()
     });
     tokio::select! {
-        created = client.execute_query("CREATE TABLES FROM CONNECTOR shop WITH (PREFIX = 'x_');") => drop(created.unwrap()),
+        created = client.execute("CREATE TABLES FROM CONNECTOR shop WITH (PREFIX = 'x_');", ()) => drop(created.unwrap()),
         _ = first => {}
     }
     shop.node.kill_and_start().await;

@@ -1,10 +1,10 @@
 //! Tests the move of a busy server with connectors from its data directory to a NATS cluster, and to another directory.
 
-use super::io_node::{IoNode, TIMEOUT, allowed};
+use super::io_node::{IoNode, TIMEOUT, allowed, select};
 use super::kills::{check, endless};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually};
-use hstreamdb::{Client, Offset, ReceivedRecord, StartFrom, SubscriptionOptions, plain_row};
+use hstreamdb::{Client, Offset, ReceivedRecord, StartFrom, SubscriptionOptions};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -35,17 +35,14 @@ async fn records(client: &Client, stream: &str) -> Vec<ReceivedRecord> {
 
 async fn order(client: &Client, n: u64) {
     for stream in ["changes", "orders"] {
-        client.execute_query(&format!("INSERT INTO {stream} (n) VALUES ({n});")).await.unwrap();
+        client.execute(&format!("INSERT INTO {stream} (n) VALUES ({n});"), ()).await.unwrap();
     }
 }
 
 /// Appends one more order. Checks that the join has one result per order, and that the view of its results is exact.
 async fn assert_exact_results(client: &Client, orders: u64) {
     order(client, LAST).await;
-    let select = async |sql: &str| -> Option<Vec<Value>> {
-        let rows = client.execute_query(sql).await.ok()?;
-        Some(rows.into_iter().map(|row| plain_row(row)["SELECTVIEW"].clone()).collect())
-    };
+    let select = async |sql: &str| select(client, sql).await.ok();
     let joined = eventually("the last order has its result", TIMEOUT, async || {
         select("SELECT n, c FROM joined;").await.filter(|rows| rows.iter().any(|row| row["n"] == LAST))
     });
@@ -70,7 +67,7 @@ async fn busy_server_migrates_to_a_cluster_with_all_its_state() {
         "CREATE STREAM joined AS SELECT o.n, v.c FROM orders o JOIN counts v ON o.n = v.n;",
         "CREATE VIEW totals AS SELECT c, COUNT(*) AS results, MAX(n) AS newest FROM joined GROUP BY c;",
     ] {
-        client.execute_query(sql).await.unwrap();
+        client.execute(sql, ()).await.unwrap();
     }
     let earliest = SubscriptionOptions::new().offset(StartFrom::Earliest);
     client.create_subscription("billing", "orders", earliest).await.unwrap();

@@ -2,7 +2,7 @@
 
 use super::io_node::{IoNode, TARGET, TIMEOUT, counted};
 use hstream_testkit::{Postgres, Store, eventually};
-use hstreamdb::{Client, ConnectorKind, ErrorKind};
+use hstreamdb::{Client, ErrorKind, admin::ConnectorKind};
 use serde_json::{Value, json};
 use tonic::Status;
 
@@ -148,8 +148,11 @@ async fn cascade_resets_the_sinks_that_replace_their_rows() {
     sink(&node, "history", json!({"view": "t", "primary_key": []})).await.unwrap();
     node.until_delivered("lake", 1).await;
     let client = Client::builder().url(node.url()).connect().await.unwrap();
-    let reply =
-        client.execute_query("ALTER TABLE t ADD n INT DEFAULT 5 WITH (CASCADE = TRUE);").await.unwrap();
+    let reply = client
+        .execute("ALTER TABLE t ADD n INT DEFAULT 5 WITH (CASCADE = TRUE);", ())
+        .await
+        .unwrap()
+        .warnings();
     assert!(format!("{reply:?}").contains("connector history exports the previous definition"), "{reply:?}");
     eventually("the sink has the new column", TIMEOUT, async || {
         node.until_delivered("lake", 1).await.iter().any(|row| row.members.contains_key("n")).then_some(())
@@ -166,7 +169,8 @@ async fn widening_names_the_sinks_of_the_table_and_of_its_rebuilt_views() {
     for (name, view) in [("direct", "t"), ("derived", "v")] {
         sink(&node, name, json!({"view": view, "primary_key": "id"})).await.unwrap();
     }
-    let reply = node.library().await.execute_query("ALTER TABLE t ALTER n TYPE BIGINT;").await.unwrap();
+    let reply =
+        node.library().await.execute("ALTER TABLE t ALTER n TYPE BIGINT;", ()).await.unwrap().warnings();
     for name in ["direct", "derived"] {
         assert!(format!("{reply:?}").contains(&format!("(of sink {name}); reset each sink")), "{reply:?}");
     }
@@ -224,7 +228,7 @@ async fn a_sink_of_a_view_needs_rights_to_the_sources_and_to_its_stream() {
         async |token| Client::builder().url(node.url()).auth_token(token).unwrap().connect().await.unwrap();
     let admin = connect("admin-token").await;
     for sql in ["CREATE STREAM rides;", VIEW, "INSERT INTO rides (line, delay) VALUES ('U2', 5);"] {
-        admin.execute_query(sql).await.unwrap();
+        admin.execute(sql, ()).await.unwrap();
     }
     let own = json!({"notes": node.notes.folder("lake"), "file": node.folder().join("lake.jsonl")});
     let config = json!({"config": own, "view": "worst", "state_every": "100ms"}).to_string();
@@ -296,8 +300,8 @@ async fn an_online_cascade_checks_the_key_of_a_sink_first() {
     ] {
         let options = format!("CASCADE = TRUE, ONLINE = {is_online}");
         let sql = format!("CREATE OR REPLACE VIEW w AS SELECT {columns} FROM t WITH ({options});");
-        let refused = client.execute_query(&sql).await.unwrap_err().to_string();
+        let refused = client.execute(&sql, ()).await.unwrap_err().to_string();
         assert!(refused.contains(says), "{refused}");
-        assert_eq!(client.execute_query("SELECT id FROM w;").await.is_ok(), is_online);
+        assert_eq!(client.execute("SELECT id FROM w;", ()).await.is_ok(), is_online);
     }
 }

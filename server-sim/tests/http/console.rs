@@ -5,8 +5,8 @@ use crate::support::consumer::Consumer;
 use crate::support::fetch::subscribe;
 use crate::support::*;
 use axum::http::Method;
+use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;
-use hstream_server::test_cluster::TestCluster;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 

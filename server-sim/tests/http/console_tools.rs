@@ -6,9 +6,9 @@ use crate::support::fetch::subscribe;
 use crate::support::*;
 use axum::http::Method;
 use hstream_server::auth::Tokens;
+use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;
 use hstream_server::store::now_ms;
-use hstream_server::test_cluster::TestCluster;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
@@ -246,10 +246,13 @@ async fn requests_set_the_defaults_of_statements() {
     let sql = async |body| call(node.node.http_address().unwrap(), "", "POST /v1/sql", body).await;
     sql(json!({"sql": "CREATE TABLE t (k INT PRIMARY KEY, price DECIMAL(5,2))"})).await;
     let insert = "INSERT INTO t VALUES ($1, 1.5)";
-    assert!(sql(json!({"sql": insert, "params": [1]})).await.1[0]["record_id"].is_string());
-    assert_eq!(sql(json!({"sql": insert, "params": [1], "wait": true})).await.1, json!([{"row_count": 1}]));
+    assert!(sql(json!({"sql": insert, "params": [1], "wait": false})).await.1[0]["record_id"].is_string());
+    assert_eq!(sql(json!({"sql": insert, "params": [2]})).await.1, json!([{"row_count": 1}]));
     assert_eq!(sql(json!({"sql": "SELECT 1 / (k - 1) FROM t", "strict": true})).await.0, 400);
-    assert_eq!(sql(json!({"sql": "DELETE FROM t RETURNING *"})).await.1, json!([{"k": 1, "price": 1.5}]));
+    assert_eq!(
+        sql(json!({"sql": "DELETE FROM t RETURNING *"})).await.1,
+        json!([{"k": 1, "price": 1.5}, {"k": 2, "price": 1.5}])
+    );
     sql(json!({"sql": "INSERT INTO t (k) SELECT n FROM GENERATE_SERIES(1, 200) n"})).await;
     let long = "SELECT SUM(a.k + b.k + c.k) FROM t a, t b, t c";
     assert_eq!(sql(json!({"sql": long, "timeout_ms": 1})).await.0, 504);

@@ -97,7 +97,7 @@ async fn an_outdated_view_is_named_until_it_is_replaced() {
             "CREATE STREAM s",
             "CREATE VIEW v AS SELECT a, COUNT(*) AS n FROM s GROUP BY a",
             outer,
-            "CREATE OR REPLACE VIEW v AS SELECT a, COUNT(b) AS n FROM s GROUP BY a",
+            "CREATE OR REPLACE VIEW v AS SELECT a, COUNT(b) AS n FROM s GROUP BY a WITH (ONLINE = FALSE)",
         ])
         .await;
     admin.findings(&["query_outdated w"]).await;
@@ -121,7 +121,7 @@ async fn a_full_store_names_the_owners_that_a_token_may_see_with_their_remedies(
             "CREATE VIEW v AS SELECT COUNT(*) AS n FROM t",
             "SELECT * FROM v",
             "TERMINATE QUERY v",
-            &format!("INSERT INTO t VALUES (1, '{large}') WITH (WAIT = TRUE)"),
+            &format!("INSERT INTO t VALUES (1, '{large}')"),
         ])
         .await;
     admin

@@ -3,13 +3,15 @@
 use super::{Answer, ask, with_http};
 use crate::support::consumer::Consumer;
 use crate::support::fetch::{subscribe, subscription};
-use crate::support::worker::{Worker, create_with, table};
+use crate::support::management::{expire, manage, shard_lag};
+use crate::support::worker::{Worker, create_with};
 use crate::support::*;
 use axum::http::Method;
 use hstreamdb_proto::api::{
     GetStreamRequest, ReadShardStreamRequest, SpecialOffset, StreamOffset, TrimStreamRequest, stream_offset,
 };
 use hstreamdb_proto::directives::Directive;
+use hstreamdb_proto::management::AlterStreamRequest;
 use hstreamdb_proto::metadata::BACKOFF_BASE_MS;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -149,15 +151,15 @@ async fn the_lag_of_uneven_batches_is_exact_after_a_restart() {
         node.client.append(append_request(shard, batch(vec![record("", "x"); 100]))).await.unwrap();
     }
     append(&mut node.client, shard, "last").await;
-    let before = table(&mut node.client, "server sub lag sub --oldest").await.remove(0);
-    assert_eq!([&before[6], &before[8]], ["10001", "false"]);
+    let before = shard_lag(node.node.address(), "sub").await;
+    assert_eq!((before.records, before.is_estimate), (10_001, false));
     node.stop().await;
 
     let mut node = TestNode::start_with(with_http(dir.path())).await;
     let address = node.node.http_address().unwrap();
     assert_eq!(value(&scrape(address).await, LAG), 10_001.0, "in the first scrape");
     exact_scrape(address).await;
-    assert_eq!(table(&mut node.client, "server sub lag sub --oldest").await, [before]);
+    assert_eq!(shard_lag(node.node.address(), "sub").await, before);
     for (path, field) in [
         ("/v1/subscriptions/sub/lag", "records"),
         ("/console/subscriptions/sub", "records_behind"),
@@ -263,13 +265,10 @@ async fn records_that_a_trim_or_a_limit_removes_unread_are_counted() {
         client.trim_stream(TrimStreamRequest { stream_name: stream.into(), trim_point }).await.unwrap();
     }
     // A size limit keeps the newest batch.
-    table(client, "server stream alter limited --retention-bytes 1").await;
-    poll("the records expire", async || {
-        // Each change makes the store look for expired records.
-        table(client, "server stream alter expired -b 1").await;
-        table(client, "server stream storage expired").await[0][2] == "0"
-    })
-    .await;
+    let limit =
+        AlterStreamRequest { stream_name: "limited".into(), retention_bytes: Some(1), ..Default::default() };
+    manage(node.node.address(), limit).await.unwrap();
+    poll("the records expire", async || expire(node.node.address(), "expired").await == 0).await;
     poll("they are counted", async || {
         let text = scrape(address).await;
         streams.map(|stream| value(&text, &name(stream))) == [12.0, 9.0, 12.0, 0.0]

@@ -8,7 +8,7 @@ mod console;
 mod console_peers;
 mod console_tools;
 mod cross_origin;
-mod edition;
+mod defaults;
 mod findings;
 mod jobs;
 mod large;

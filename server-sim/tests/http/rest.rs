@@ -3,8 +3,8 @@
 use super::{Answer, Blocks, ask, with_http};
 use crate::support::*;
 use axum::http::Method;
+use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::{Node, NodeConfig};
-use hstream_server::test_cluster::TestCluster;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -97,8 +97,7 @@ async fn api_is_compatible_with_the_upstream_gateway() {
         assert_eq!(&described[name], value, "{name}");
     }
     for (path, got) in [("/v1/streams", &with_time), ("/v1/subscriptions", &described)] {
-        let (status, _, message) = port.refused(Method::POST, path, &got.to_string()).await;
-        assert_eq!(status, 409, "what is read can be sent again: {message}");
+        assert_eq!(port.post(path, got.clone()).await, success, "what is read can be sent again");
     }
 
     let status = port.get("/v1/cluster/status").await;
@@ -134,7 +133,7 @@ async fn invalid_requests_get_a_status_a_code_and_a_reason() {
         (&post, "/v1/streams/none/trim", "{\"before\":\"latest\"}", 404, 200, "none"),
         (&get, "/v1/streams/s/shards/x", "", 400, 400, "\"x\""),
         (&get, "/v1/streams/s/shards/7", "", 404, 404, "7"),
-        (&post, "/v1/streams", "{\"stream_name\":\"s\"}", 409, 201, "s"),
+        (&post, "/v1/streams", "{\"stream_name\":\"s\",\"if_not_exists\":false}", 409, 201, "s"),
         (&post, "/v1/streams", "{\"stream_name\":\"s\",\"shard_count\":\"2\"}", 400, 400, "shard_count"),
         (&post, "/v1/streams", "{}", 400, 400, "stream_name"),
         (
@@ -164,7 +163,14 @@ async fn invalid_requests_get_a_status_a_code_and_a_reason() {
         (&post, "/v1/streams", "{", 400, 400, "EOF"),
         (&post, "/v1/streams/s", "{\"type\":\"RAW\"}", 400, 400, "data"),
         (&post, "/v1/streams/s/records", "[{\"data\":1},{\"dat\":1}]", 400, 400, "[1]"),
-        (&post, "/v1/subscriptions", "{\"subscription_id\":\"b\",\"stream_name\":\"s\"}", 409, 301, "b"),
+        (
+            &post,
+            "/v1/subscriptions",
+            "{\"subscription_id\":\"b\",\"stream_name\":\"s\",\"if_not_exists\":false}",
+            409,
+            301,
+            "b",
+        ),
         (&post, "/v1/subscriptions", "{\"subscription_id\":\"c\",\"stream_name\":\"no\"}", 404, 302, "no"),
         (&get, "/v1/subscriptions/none", "", 404, 300, "none"),
         (&post, "/v1/subscriptions/none/fetch", "", 404, 300, "none"),

@@ -129,7 +129,7 @@ async fn creations_accept_existing_resources_and_producer_names_are_managed() {
     let node = start_node(NodeConfig { tokens, ..with_http(dir.path()) }).await.unwrap();
     let address = node.http_address().unwrap();
     let call = async |token, method, path, body| call_as(address, token, method, path, body).await;
-    let stream = |name, more| merged(json!({"stream_name": name, "if_not_exists": true}), more);
+    let stream = |name, more| merged(json!({"stream_name": name}), more);
     let subscription = |name, more| merged(stream(name, json!({"subscription_id": "sub"})), more);
     let sql = |text| json!({"sql": format!("CREATE STREAM IF NOT EXISTS {text}")});
     for (token, path, body, status, says) in [
@@ -144,7 +144,7 @@ async fn creations_accept_existing_resources_and_producer_names_are_managed() {
             "retention_bytes 900 instead of 0",
         ),
         ("admin", "/v1/streams", stream("s", json!({"shard_count": 1})), 409, "shard_count 2 instead of 1"),
-        ("admin", "/v1/streams", json!({"stream_name": "s"}), 409, "StreamExists"),
+        ("admin", "/v1/streams", json!({"stream_name": "s", "if_not_exists": false}), 409, "StreamExists"),
         ("admin", "/v1/sql", sql("dead WITH (RETENTION_BYTES = '1KB')"), 200, ""),
         ("admin", "/v1/sql", sql("dead WITH (RETENTION_BYTES = 1000)"), 200, ""),
         (
@@ -208,7 +208,7 @@ async fn creations_accept_existing_resources_and_producer_names_are_managed() {
     assert_eq!(names().await, json!([]));
 
     // The client also accepts a stream that its token may use and may not create.
-    let options = hstreamdb::StreamOptions::new().if_not_exists(true);
+    let options = hstreamdb::StreamOptions::new();
     assert_eq!(client.create_stream("s", options).await.unwrap().shard_count, 2);
     let refused = client.create_stream("dead", options).await.unwrap_err();
     assert_eq!(refused.kind(), hstreamdb::ErrorKind::PermissionDenied, "{refused}");

@@ -1,13 +1,13 @@
 //! Tests of the `backup` and `restore` commands on a cluster under load.
 
 use crate::support::DEADLINE;
-use hstream_query::numbering::{Numbering, check};
+use hstream_query::test_engine::{TestEngine, check};
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;
 use hstream_server::store::jetstream::JetStreamOptions;
 use hstream_testkit::eventually;
 use hstream_testkit::nats::{Nats, NatsOptions};
-use hstreamdb::{Client, Offset, Record, StartFrom, StreamOptions, SubscriptionOptions, plain_row};
+use hstreamdb::{Client, Offset, Record, StartFrom, StreamOptions, SubscriptionOptions};
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -34,7 +34,7 @@ async fn succeeds(command: &str, folder: &Path, store: &str) -> String {
 
 /// Starts two nodes with the test query engine.
 async fn cluster(store: &str, folder: &Path) -> (TestCluster, Client) {
-    let (sql, store) = (Some(Arc::new(Numbering) as _), Some(JetStreamOptions::new(store.parse().unwrap())));
+    let (sql, store) = (Arc::new(TestEngine), Some(JetStreamOptions::new(store.parse().unwrap())));
     let data_dir = folder.join("nodes");
     let config = NodeConfig { port: 0, internal_port: 0, data_dir, sql, store, ..NodeConfig::default() };
     let cluster = TestCluster::builder().config(config).auto_init(true).nodes(2).start().await;
@@ -172,7 +172,7 @@ async fn a_join_with_a_view_that_was_backed_up_under_load_continues_exactly() {
     };
     let append = async |client: &Client, n: usize| {
         for stream in ["changes", "orders"] {
-            client.execute_query(&format!("INSERT INTO {stream} (n) VALUES ({n});")).await.unwrap();
+            client.execute(&format!("INSERT INTO {stream} (n) VALUES ({n});"), ()).await.unwrap();
         }
     };
     let (cluster, client) = start(&before).await;
@@ -185,7 +185,7 @@ async fn a_join_with_a_view_that_was_backed_up_under_load_continues_exactly() {
         "CREATE TABLE ids (n BIGINT PRIMARY KEY) FROM orders;",
         "CREATE VIEW halves AS SELECT COUNT(*) / 2 AS half FROM ids;",
     ] {
-        client.execute_query(sql).await.unwrap();
+        client.execute(sql, ()).await.unwrap();
     }
     let load = async {
         for n in 0.. {
@@ -202,16 +202,16 @@ async fn a_join_with_a_view_that_was_backed_up_under_load_continues_exactly() {
     succeeds("restore", &backup, &after).await;
     let (cluster, client) = start(&after).await;
     let orders = read(&client, "orders").await.len();
-    client.execute_query("INSERT INTO orders (n) VALUES (-1);").await.unwrap();
+    client.execute("INSERT INTO orders (n) VALUES (-1);", ()).await.unwrap();
     let rows = eventually("the last order has its result", DEADLINE, async || {
-        let rows = client.execute_query("SELECT n, c FROM joined;").await.ok()?;
-        let rows: Vec<Value> = rows.into_iter().map(|row| plain_row(row)["SELECTVIEW"].clone()).collect();
+        let rows = client.execute("SELECT n, c FROM joined;", ()).await.ok()?;
+        let rows: Vec<Value> = rows.all_as().await.ok()?;
         (rows.len() > orders).then_some(rows)
     });
     let expected: Vec<Value> = (0..orders as i64).chain([-1]).map(|n| json!({"n": n, "c": 1})).collect();
     assert_eq!(rows.await, expected);
-    let halves = client.execute_view_query("SELECT HALF AS half FROM halves;").await.unwrap().remove(0);
-    assert_eq!(plain_row(halves)["half"], expected.len() / 2);
+    let halves = client.execute("SELECT HALF AS half FROM halves;", ()).await.unwrap();
+    assert_eq!(halves.all().await.unwrap()[0]["half"], expected.len() / 2);
     cluster.shutdown().await;
 }
 

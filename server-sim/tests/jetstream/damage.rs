@@ -42,8 +42,8 @@ async fn streams_subscriptions_and_tables_outlast_a_damaged_peer_which_a_finding
         ..Default::default()
     };
     raw.create_subscription(subscription).await.unwrap();
-    client.execute_query("CREATE TABLE prices (id INTEGER PRIMARY KEY)").await.unwrap();
-    client.execute_query("INSERT INTO prices VALUES (1), (2)").await.unwrap();
+    client.execute("CREATE TABLE prices (id INTEGER PRIMARY KEY)", ()).await.unwrap();
+    client.execute("INSERT INTO prices VALUES (1), (2)", ()).await.unwrap();
     let records = ["oldest record", "newest record"];
     for payload in records {
         append(&mut raw, shard, payload).await;
@@ -63,7 +63,7 @@ async fn streams_subscriptions_and_tables_outlast_a_damaged_peer_which_a_finding
         assert_eq!(payloads(&read_all(&mut raw, shard).await), records);
         let mut consumer = consumer::Consumer::attach(&raw, "sub", "c").await.unwrap();
         assert_eq!(payloads(&[consumer.next().await, consumer.next().await]), records);
-        let select = || client.execute_query("SELECT id FROM prices");
+        let select = async || client.execute("SELECT id FROM prices", ()).await?.all().await;
         assert_eq!(eventually("the table is loaded", DEADLINE, select).await.len(), 2);
         drop(consumer);
         server.stop().unwrap();

@@ -4,7 +4,8 @@ use crate::support::fetch::subscribe;
 use crate::support::{DEADLINE, append, append_request, batch, connect, create, record};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, server_binary};
-use hstreamdb::{Client, StreamStorage, SubscriptionLag};
+use hstreamdb::Client;
+use hstreamdb::admin::{StreamStorage, SubscriptionLag};
 use std::path::Path;
 use std::process::Command;
 

@@ -3,7 +3,8 @@
 use crate::support::DEADLINE;
 use hstream_testkit::nats::Nats;
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, eventually, server_binary};
-use hstreamdb::{AlterStreamOptions, Client, Offset, Record, StartFrom, StreamOptions, SubscriptionOptions};
+use hstreamdb::admin::AlterStreamOptions;
+use hstreamdb::{Client, Offset, Record, StartFrom, StreamOptions, SubscriptionOptions};
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;

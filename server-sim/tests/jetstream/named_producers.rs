@@ -140,9 +140,9 @@ async fn workers_that_race_on_several_nodes_can_all_use_what_they_create() {
     let nodes = futures::future::join_all(options.iter().map(start)).await;
     let work = async |(number, node): (usize, &ServerProcess)| {
         let client = Client::connect(&node.url()).await.unwrap();
-        let options = StreamOptions::new().shard_count(4).retention_bytes(1 << 30).if_not_exists(true);
+        let options = StreamOptions::new().shard_count(4).retention_bytes(1 << 30);
         let stream = client.create_stream("s", options).await.unwrap();
-        let options = SubscriptionOptions::new().strict_order(true).if_not_exists(true);
+        let options = SubscriptionOptions::new().strict_order(true);
         let subscription = client.create_subscription("sub", "s", options).await.unwrap();
         run(&client.producer("s").name(format!("job-{number}")).build().await.unwrap(), 1, 0).await;
         assert!(client.subscription_lag("sub").await.unwrap().records > 0);

@@ -1,14 +1,35 @@
 //! Tests of the replica count of streams, and of reports about missing replicas.
 
+use crate::support::management::{manage, set_retention};
 use crate::support::*;
 use hstream_server::node::NodeConfig;
 use hstream_server::store::jetstream::JetStreamOptions;
 use hstream_testkit::eventually;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstreamdb_proto::api::*;
+use hstreamdb_proto::management::{
+    ChangedReplicas, CheckStreamsRequest, LowerReplicasRequest, RaiseReplicasRequest,
+};
 use hstreamdb_proto::metadata::REPLICATION_CHOSEN;
+use std::net::SocketAddr;
 use std::time::Duration;
 use tonic::Request;
+
+/// Returns the texts of the notices about replicas.
+async fn notices(node: SocketAddr) -> String {
+    manage(node, CheckStreamsRequest {})
+        .await
+        .unwrap()
+        .notices
+        .into_iter()
+        .map(|notice| notice.text)
+        .collect()
+}
+
+/// Returns the name and the replication factor of each changed stream.
+pub fn factors(changed: &ChangedReplicas) -> Vec<(&str, u32)> {
+    changed.streams.iter().map(|stream| (&*stream.stream_name, stream.replication_factor)).collect()
+}
 
 /// Builds a request for a stream with an explicit replication factor of 1.
 pub fn one_copy(name: &str, shard_count: u32) -> Request<Stream> {
@@ -68,14 +89,9 @@ async fn streams_default_to_three_replicas_and_check_names_degraded_streams() {
         "Records of single cannot be reached: their only copy is on".to_owned(),
         format!("Records of many and usual lack copies: {server} does not answer"),
     ];
-    eventually("the streams are named", DEADLINE, || {
-        let mut client = client.clone();
-        let expected = &expected;
-        async move {
-            let command = AdminCommandRequest { command: "server stream check".into() };
-            let reported = client.send_admin_command(command).await.unwrap().into_inner().result;
-            expected.iter().all(|notice| reported.contains(notice)).then_some(())
-        }
+    eventually("the streams are named", DEADLINE, async || {
+        let reported = notices(node.node.address()).await;
+        expected.iter().all(|notice| reported.contains(notice)).then_some(())
     })
     .await;
     node.stop().await;
@@ -85,31 +101,37 @@ async fn streams_default_to_three_replicas_and_check_names_degraded_streams() {
 async fn check_reports_single_replica_streams_until_replicas_are_raised() {
     let nats = Nats::start(NatsOptions { peers: 3, ..NatsOptions::for_nodes() }).unwrap();
     let mut node = start(&nats, "a", 1).await;
+    let address = node.node.address();
     let client = &mut node.client;
     client.create_stream(one_copy("single", 1)).await.unwrap();
     let shard = shards(client, "single").await[0];
     append(client, shard, "before").await;
     let lane = format!("a_log_r1_{}", shard % 8);
     let peer = nats.only_peer_of(&lane).await.unwrap();
-    let warned = worker::table(client, "server stream check").await.concat().concat();
+    let warned = notices(address).await;
     assert!(
         warned.contains("Records of single have fewer replicas than this cluster's default of 3"),
         "{warned}"
     );
 
-    assert_eq!(worker::table(client, "server stream raise-replicas").await, [["single", "3"]]);
+    let raise = async |name: Option<&str>| {
+        let request = RaiseReplicasRequest { stream_name: name.map(str::to_owned), replication_factor: None };
+        manage(address, request).await.unwrap()
+    };
+    assert_eq!(factors(&raise(None).await), [("single", 3)]);
     assert_eq!(worker::table(client, "server stream describe single").await, [["single", "3"]]);
-    let warned = worker::table(client, "server stream check").await.concat().concat();
+    let warned = notices(address).await;
     assert!(!warned.contains("fewer replicas"), "{warned}");
-    assert!(worker::table(client, "server stream raise-replicas single").await.is_empty());
+    assert!(raise(Some("single")).await.streams.is_empty());
 
-    assert_eq!(worker::table(client, "server stream lower-replicas single -r 2").await, [["single", "2"]]);
+    let lower = LowerReplicasRequest { stream_name: Some("single".into()), replication_factor: Some(2) };
+    assert_eq!(factors(&manage(address, lower).await.unwrap()), [("single", 2)]);
     assert_eq!(worker::table(client, "server stream describe single").await, [["single", "2"]]);
-    assert_eq!(worker::table(client, "server stream raise-replicas single").await, [["single", "3"]]);
+    assert_eq!(factors(&raise(Some("single")).await), [("single", 3)]);
 
-    worker::table(client, "server stream alter single -b 600").await;
-    let longer = worker::table(client, "server stream alter single -b 6000").await.concat();
-    assert!(longer[3] == "true" && longer[4].contains("after 600 seconds"), "{longer:?}");
+    set_retention(address, "single", 600).await;
+    let longer = set_retention(address, "single", 6000).await;
+    assert!(longer.new_records_only && longer.notice().contains("after 600 seconds"), "{longer:?}");
 
     nats.kill(peer).unwrap();
     nats.ready().await.unwrap();

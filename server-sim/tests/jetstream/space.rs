@@ -1,6 +1,7 @@
 //! Tests of replicas that do not fit into the NATS account.
 
-use crate::jetstream::replicas::one_copy;
+use crate::jetstream::replicas::{factors, one_copy};
+use crate::support::management::manage;
 use crate::support::*;
 use hstream_server::cluster::Phase;
 use hstream_server::node::NodeConfig;
@@ -8,8 +9,9 @@ use hstream_server::store::jetstream::JetStreamOptions;
 use hstream_testkit::eventually;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstreamdb_proto::api::*;
+use hstreamdb_proto::management::{LowerReplicasRequest, RaiseReplicasRequest};
 use std::process::Command;
-use tonic::{Code, Status};
+use tonic::Code;
 
 const RECORDS: usize = 12;
 
@@ -32,10 +34,6 @@ async fn partly_full() -> (Nats, TestNode, u64, String) {
         append(&mut node.client, shard, &"x".repeat(512 << 10)).await;
     }
     (nats, node, shard, lane)
-}
-
-async fn refusal(client: &mut Client, command: &str) -> Status {
-    client.send_admin_command(AdminCommandRequest { command: command.into() }).await.unwrap_err()
 }
 
 fn has_lease(node: &TestNode) -> bool {
@@ -66,16 +64,18 @@ async fn assert_recovered(node: &mut TestNode, shard: u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn full_store_refuses_raising_replicas_and_allows_lowering_without_lease() {
     let (nats, mut node, shard, lane) = partly_full().await;
-    let refused = refusal(&mut node.client, "server stream raise-replicas").await;
+    let address = node.node.address();
+    let refused = manage(address, RaiseReplicasRequest::default()).await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
     assert!(refused.message().contains("nothing was changed: it needs 12.0 MiB more"), "{refused:?}");
     nats.only_peer_of(&lane).await.unwrap();
     create(&mut node.client, "usual", 1).await;
-    let refused = refusal(&mut node.client, "server stream lower-replicas usual -r 1").await;
+    let lower = LowerReplicasRequest { stream_name: Some("usual".into()), replication_factor: Some(1) };
+    let refused = manage(address, lower).await.unwrap_err();
     assert!(refused.message().contains("created with 3 replicas"), "{refused:?}");
 
     overfill(&nats, &node, &lane).await;
-    assert_eq!(worker::table(&mut node.client, "server stream lower-replicas").await, [["big", "1"]]);
+    assert_eq!(factors(&manage(address, LowerReplicasRequest::default()).await.unwrap()), [("big", 1)]);
     nats.only_peer_of(&lane).await.unwrap();
     assert_recovered(&mut node, shard).await;
     eventually("the node has a lease again", DEADLINE, async || has_lease(&node).then_some(())).await;

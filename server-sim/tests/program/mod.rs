@@ -329,7 +329,7 @@ mod command_line {
                 "hstream-server {}\nSQL: hstream-sql {}\nTime zones: {}\n",
                 hstream_server::RELEASE,
                 env!("CARGO_PKG_VERSION"),
-                hstream_query::internal::Zone::rules_version()
+                hstream_query::engine::Zone::rules_version()
             );
             assert_eq!(text, expected, "{flag}");
         }

@@ -17,8 +17,7 @@ async fn the_latest_value_does_not_depend_on_the_backlog() {
     let query = |from: &str| {
         format!("SELECT id, FIRST(v) AS a, LAST_VALUE(v) AS z, ARRAY_AGG(v) AS vs FROM {from} GROUP BY id")
     };
-    let view =
-        |name: &str, from: &str| format!("CREATE VIEW {name} AS {} WITH (START = EARLIEST);", query(from));
+    let view = |name: &str, from: &str| format!("CREATE VIEW {name} AS {};", query(from));
     run(&client, &[&view("paused", "s"), "PAUSE QUERY paused;"]).await;
     for version in 0..4 {
         let record =

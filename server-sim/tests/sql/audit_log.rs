@@ -119,7 +119,7 @@ async fn each_entrance_logs_the_token_the_parameters_and_the_outcome() {
     ops.append("s", Record::hrecord_json("{}").unwrap()).await.unwrap();
     reader.admin_command("server sub create jobs --stream s").await.unwrap();
     reader.seek_subscription("jobs", Offset::Earliest, false).await.unwrap();
-    reader.admin_command("server sub policy jobs").await.unwrap();
+    reader.subscription_policy("jobs").await.unwrap();
     run(
         &ops,
         &["SHOW STREAMS;", "INSERT INTO s (a) VALUES (1);", "ALTER STREAM s\nSET (RETENTION_BYTES = '1MB');"],
@@ -157,13 +157,14 @@ async fn changes_of_rows_are_logged_without_their_values() {
         "CREATE TABLE t (id BIGINT PRIMARY KEY, v TEXT);",
     ];
     run(&server.client(ADMIN).await, &setup).await;
-    let (insert, delete) = ("INSERT INTO t VALUES (1, 'a');", "/* two */ delete from t WHERE id IN (1, 2);");
+    let (insert, delete) =
+        ("INSERT INTO t VALUES (1, 'a');", "/* two */ delete from t WHERE id IN (1, 2) WITH (WAIT = FALSE);");
     run(&app, &[insert, "TRUNCATE t", delete]).await;
     server
         .post_json("w", "/v1/sql", &json!({"sql": "UPDATE t SET v = 'b' WHERE id = $1", "params": [1]}))
         .await;
     for (client, sql) in [(&reader, delete), (&other, delete), (&reader, insert)] {
-        client.execute_query(sql).await.unwrap_err();
+        client.execute(sql, ()).await.unwrap_err();
     }
     let truncate = || Record::hrecord_json(r#"{"_hstream_change":"truncate"}"#).unwrap();
     for stream in ["plain", "t"] {
@@ -174,13 +175,13 @@ async fn changes_of_rows_are_logged_without_their_values() {
     server.post_json("w", "/v1/streams/events/records", &records).await;
     assert!(server.try_http("r", "POST /v1/streams/events/records", &records.to_string()).await.is_err());
     let expected = [
-        r#"token="app" operation=insert_rows resource="t" outcome=Ok parameters={keys=1}"#,
+        r#"token="app" operation=insert_rows resource="t" outcome=Ok parameters={rows=1}"#,
         r#"token="app" operation=truncate_table resource="t" outcome=Ok parameters={rows=1}"#,
         r#"token="app" operation=delete_rows resource="t" outcome=Ok parameters={keys=2}"#,
-        r#"token="app" operation=update_rows resource="t" outcome=Ok parameters={keys=1}"#,
+        r#"token="app" operation=update_rows resource="t" outcome=Ok parameters={rows=0}"#,
         r#"token="reader" operation=delete_rows resource="t" outcome=PermissionDenied parameters={keys=2}"#,
         r#"token="other" operation=delete_rows resource="t" outcome=PermissionDenied parameters={}"#,
-        r#"token="reader" operation=insert_rows resource="t" outcome=PermissionDenied parameters={keys=1}"#,
+        r#"token="reader" operation=insert_rows resource="t" outcome=PermissionDenied parameters={}"#,
         r#"token="app" operation=truncate_table resource="t" outcome=Ok parameters={}"#,
         r#"token="reader" operation=append resource="t" outcome=PermissionDenied parameters={}"#,
         r#"token="app" operation=truncate_table resource="events" outcome=Ok parameters={}"#,
@@ -194,14 +195,13 @@ async fn audit_lines_omit_connector_configuration() {
     let server = Server::start("");
     let admin = server.client(ADMIN).await;
     let create = server.create_sink("export", "s");
-    run(&admin, &["CREATE STREAM s;", &create]).await;
-    admin.execute_query(&create).await.unwrap_err();
+    run(&admin, &["CREATE STREAM s;", &create, &create]).await;
     admin.create_query("misplaced", &create).await.unwrap_err();
     let config = json!({"stream": "s", "config": {"file": server.sink_file("other")}}).to_string();
     admin.alter_connector_config("export", &config).await.unwrap();
     let expected = [
         r#"token="admin" operation=create_connector resource="export" outcome=Ok parameters={type=SINK target=fixture}"#,
-        r#"token="admin" operation=create_connector resource="export" outcome=AlreadyExists parameters={type=SINK target=fixture}"#,
+        r#"token="admin" operation=create_connector resource="export" outcome=Ok parameters={type=SINK target=fixture}"#,
         r#"token="admin" operation=create_query resource="misplaced" outcome=FailedPrecondition parameters={}"#,
         r#"token="admin" operation=alter_connector resource="export" outcome=Ok parameters={}"#,
     ];
@@ -248,7 +248,7 @@ mod system {
         .unwrap();
         let client = Client::builder().url(server.url()).auth_token(ADMIN).unwrap().connect().await.unwrap();
         run(&client, &["CREATE STREAM s;"]).await;
-        let create = async || client.execute_query("CREATE STREAM copy AS SELECT * FROM s;").await.ok();
+        let create = async || client.execute("CREATE STREAM copy AS SELECT * FROM s;", ()).await.ok();
         eventually("the cluster accepts queries", TIMEOUT, create).await;
         let addresses = Vec::from_iter(server.ports().iter().map(|port| format!("http://127.0.0.1:{port}")));
         for address in &addresses {

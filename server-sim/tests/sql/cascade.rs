@@ -2,6 +2,7 @@
 
 use crate::sql::TIMEOUT;
 use crate::sql::declarations::{assert_refused, rows, texts};
+use crate::sql::lifecycle::outcome;
 use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_testkit::{ServerOptions, ServerProcess, eventually};
 use hstreamdb::{Client, SubscriptionOptions};
@@ -50,9 +51,10 @@ async fn nothing_is_dropped_unless_everything_can_be() {
     assert_refused(&admin, sql, "connector export exports view a").await;
     assert_eq!(query_names(&admin).await, ["a", "b", "c", "d", "e", "export_changes"]);
 
-    let outcome = rows(&admin, &["DROP CONNECTOR export;", &server.create_sink("copy", "s"), sql]).await;
-    assert_eq!(dropped(&outcome), ["query c", "view b", "view a", "stream s"]);
-    assert_eq!(texts(&outcome, "warning")[0], "connector copy remains, and can no longer read stream s");
+    rows(&admin, &["DROP CONNECTOR export;", &server.create_sink("copy", "s")]).await;
+    let (result, warnings) = outcome(&admin, sql).await;
+    assert_eq!(dropped(&result), ["query c", "view b", "view a", "stream s"]);
+    assert_eq!(warnings[0], "connector copy remains, and can no longer read stream s");
     let last = format!(r#"operation=delete_stream resource="s" outcome=Ok parameters={{sql="{sql}"}}"#);
     eventually("the statement is in the audit log", TIMEOUT, async || server.logged(&last).pop()).await;
     assert_eq!(server.logged(r#"token="admin" operation=delete_view resource="b" outcome=Ok"#).len(), 1);
@@ -89,7 +91,7 @@ mod system {
         let client = Client::connect(&server.url()).await.unwrap();
         rows(&client, &[PIPELINE[0], "CREATE STREAM feed (k INT);"]).await;
         eventually("the cluster accepts queries", TIMEOUT, async || {
-            client.execute_query(PIPELINE[1]).await.ok()
+            client.execute(PIPELINE[1], ()).await.ok()
         })
         .await;
         rows(&client, &PIPELINE[2..]).await;
@@ -98,12 +100,9 @@ mod system {
         let _push = client.query("SELECT * FROM s EMIT CHANGES;").await.unwrap();
         assert_refused(&client, "DROP VIEW a RESTRICT;", "CASCADE").await;
 
-        let outcome = rows(&client, &["DROP STREAM s CASCADE;"]).await;
-        assert_eq!(dropped(&outcome), ["query c", "view b", "view a", "query s", "stream s"]);
-        assert_eq!(
-            texts(&outcome, "warning"),
-            ["stream c keeps its records, and query c no longer writes to it"]
-        );
+        let (result, warnings) = outcome(&client, "DROP STREAM s CASCADE;").await;
+        assert_eq!(dropped(&result), ["query c", "view b", "view a", "query s", "stream s"]);
+        assert_eq!(warnings, ["stream c keeps its records, and query c no longer writes to it"]);
         eventually("only the reader remains", TIMEOUT, async || {
             (query_names(&client).await == ["d"]).then_some(())
         })

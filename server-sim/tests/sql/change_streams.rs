@@ -10,10 +10,8 @@ use hstream_testkit::eventually;
 use hstreamdb::Client;
 use serde_json::json;
 
-const TABLE: [&str; 2] = [
-    "CREATE TABLE a (id INT PRIMARY KEY, v INT);",
-    "INSERT INTO a VALUES (1, 10), (2, 20), (3, 30) WITH (WAIT = TRUE);",
-];
+const TABLE: [&str; 2] =
+    ["CREATE TABLE a (id INT PRIMARY KEY, v INT);", "INSERT INTO a VALUES (1, 10), (2, 20), (3, 30);"];
 
 fn replacement(select: &str, options: &str) -> String {
     format!("CREATE OR REPLACE STREAM cs AS {select} WITH (CHANGE_COLUMN = 'op'{options});")
@@ -37,7 +35,7 @@ async fn only_the_rows_that_the_new_query_lacks_are_withdrawn() {
     let (client, all) = (&server.client(ADMIN).await, &mut Vec::new());
     let create = replacement("SELECT * FROM a", "");
     expect(client, &[TABLE[0], TABLE[1], &create], (all, "insert 1, insert 2, insert 3")).await;
-    let deletion = "DELETE FROM a WHERE id = 2 WITH (WAIT = TRUE);";
+    let deletion = "DELETE FROM a WHERE id = 2;";
     let unread = ["PAUSE QUERY cs;", deletion, "ALTER TABLE a ADD COLUMN z INT;", &create];
     expect(client, &unread, (all, "delete 2, insert 1, insert 3")).await;
     // Any column may be a reader's key, until a table names one.

@@ -4,6 +4,7 @@ use crate::sql::TIMEOUT;
 use crate::sql::lifecycle::run;
 use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_testkit::eventually;
+use hstreamdb::admin::AlterSubscriptionOptions;
 use hstreamdb::{Client, Consumer, DeleteStreamOptions, ErrorKind, Record, SubscriptionOptions};
 use serde_json::Value;
 
@@ -76,7 +77,7 @@ async fn dead_letters_wait_while_their_token_lacks_the_write_right() {
     reject_one(&admin, &worker).await;
     eventually("the log has the reason again", TIMEOUT, async || server.logged(WARNING).get(1).cloned())
         .await;
-    admin.admin_command("server sub policy jobs --dead-letter-stream d").await.unwrap();
+    admin.alter_subscription("jobs", AlterSubscriptionOptions::new().dead_letter_stream("d")).await.unwrap();
     until_dead_letters(&admin, 4).await;
 }
 
@@ -84,20 +85,21 @@ async fn dead_letters_wait_while_their_token_lacks_the_write_right() {
 async fn dead_letter_policy_changes_need_the_write_right_on_the_target() {
     let (server, _) = start(ENTITLED).await;
     let (app, worker) = (server.client("app").await, server.client("worker").await);
-    for (client, command, stream) in [
-        (&worker, "policy jobs --max-deliveries 1", "d"),
-        (&worker, "policy jobs --max-deliveries 0", "d"),
-        (&worker, "policy jobs --dead-letter-stream e", "d"),
-        (&worker, "queue jobs --backoff-base-ms 1", "d"),
-        (&app, "policy jobs --dead-letter-stream e", "e"),
+    let change = AlterSubscriptionOptions::new;
+    for (client, options, stream) in [
+        (&worker, change().max_deliveries(1), "d"),
+        (&worker, change().max_deliveries(0), "d"),
+        (&worker, change().dead_letter_stream("e"), "d"),
+        (&worker, change().backoff_base_ms(1), "d"),
+        (&app, change().dead_letter_stream("e"), "e"),
     ] {
-        let error = client.admin_command(&format!("server sub {command}")).await.unwrap_err();
-        assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{command}: {error}");
-        assert!(error.to_string().contains(&format!("may not write to {stream}")), "{command}: {error}");
+        let error = client.alter_subscription("jobs", options.clone()).await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::PermissionDenied, "{options:?}: {error}");
+        assert!(error.to_string().contains(&format!("may not write to {stream}")), "{options:?}: {error}");
     }
-    worker.admin_command("server sub policy jobs --redeliver-on-disconnect true").await.unwrap();
-    app.admin_command("server sub queue jobs --backoff-base-ms 7").await.unwrap();
-    app.admin_command("server sub policy jobs --max-deliveries 2").await.unwrap();
+    worker.alter_subscription("jobs", change().redeliver_on_disconnect(true)).await.unwrap();
+    app.alter_subscription("jobs", change().backoff_base_ms(7)).await.unwrap();
+    app.alter_subscription("jobs", change().max_deliveries(2)).await.unwrap();
     let policy = worker.subscription_policy("jobs").await.unwrap();
     assert_eq!((policy.max_deliveries, policy.backoff_base_ms), (2, 7));
     assert_eq!(policy.dead_letter_stream.as_deref(), Some("d"));
@@ -111,7 +113,7 @@ async fn a_dead_letter_stream_in_use_is_deleted_only_with_force() {
         let refusals = [
             client.delete_stream("d", DeleteStreamOptions::new()).await.unwrap_err().to_string(),
             client.admin_command("server stream delete d").await.unwrap_err().to_string(),
-            client.execute_query("DROP STREAM d;").await.unwrap_err().to_string(),
+            client.execute("DROP STREAM d;", ()).await.unwrap_err().to_string(),
             server.try_http(token, "DELETE /v1/streams/d", "").await.err().unwrap(),
         ];
         for refusal in &refusals {
@@ -129,6 +131,6 @@ async fn a_dead_letter_stream_in_use_is_deleted_only_with_force() {
     run(&admin, &["CREATE STREAM d;"]).await;
     let error = admin.delete_stream("d", DeleteStreamOptions::new()).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::FailedPrecondition, "{error}");
-    admin.admin_command("server sub policy jobs --max-deliveries 0").await.unwrap();
+    admin.alter_subscription("jobs", AlterSubscriptionOptions::new().max_deliveries(0)).await.unwrap();
     run(&admin, &["DROP STREAM d;"]).await;
 }

@@ -1,23 +1,25 @@
 //! Tests of the statements that declare, show and fill the columns of streams.
 
+use crate::sql::lifecycle::{outcome, result_of};
+use crate::sql::schemas::warnings;
 use crate::sql::with_tokens::{ADMIN, Server};
 use crate::sql::{TIMEOUT, results, start};
 use hstream_testkit::{Port, eventually};
-use hstreamdb::{Client, ErrorKind, Record, plain_row};
+use hstreamdb::{Client, ErrorKind, OnMisfit, Record};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 /// Runs statements, and returns the rows of the last.
 pub async fn rows(client: &Client, statements: &[&str]) -> Value {
-    let mut last = Vec::new();
+    let mut last = Value::Null;
     for sql in statements {
-        last = client.execute_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+        last = result_of(client, sql).await;
     }
-    last.into_iter().map(plain_row).map(|mut row| row.remove("SELECTVIEW").unwrap_or(row.into())).collect()
+    last
 }
 
 pub async fn assert_refused(client: &Client, sql: &str, reason: &str) {
-    let error = client.execute_query(sql).await.expect_err(sql).to_string();
+    let error = client.execute(sql, ()).await.expect_err(sql).to_string();
     assert!(error.contains(reason), "{sql}: {error}");
 }
 
@@ -30,9 +32,11 @@ async fn shown(client: &Client, resource: &str) -> String {
     texts(&rows(client, &[&format!("SHOW CREATE {resource};")]).await, "create_statement").join("\n")
 }
 
+/// Also stores records that do not fit the declared columns.
 async fn append(client: &Client, stream: &str, records: &[Value]) {
+    let producer = client.producer(stream).on_misfit(OnMisfit::Ignore).build().await.unwrap();
     for record in records {
-        client.append(stream, Record::hrecord_json(&record.to_string()).unwrap()).await.unwrap();
+        producer.append(Record::hrecord_json(&record.to_string()).unwrap()).await.unwrap().await.unwrap();
     }
 }
 
@@ -54,9 +58,9 @@ async fn a_declaration_survives_other_changes_and_a_kill_and_ends_with_its_strea
     rows(&client, &[r#"DROP STREAM "my-orders";"#, expected]).await;
     assert_eq!(shown(&client, r#"STREAM "my-orders""#).await, expected);
 
-    let other = rows(&client, &[r#"CREATE STREAM IF NOT EXISTS "my-orders" (id INT);"#]).await;
-    assert!(texts(&other, "warning")[0].contains("with other columns, (id INTEGER NOT NULL, "), "{other}");
-    assert_eq!(rows(&client, &[&expected.replace("STREAM", "STREAM IF NOT EXISTS")]).await, json!([]));
+    let other = warnings(&client, r#"CREATE STREAM "my-orders" (id INT);"#).await;
+    assert!(other[0].contains("with other columns, (id INTEGER NOT NULL, "), "{other:?}");
+    assert_eq!(outcome(&client, expected).await, (json!([]), Vec::new()));
     let described = rows(
         &client,
         &[r#"DROP STREAM "my-orders";"#, r#"CREATE STREAM "my-orders";"#, r#"DESCRIBE "my-orders";"#],
@@ -81,7 +85,7 @@ async fn the_proposal_of_describe_runs_and_fits_the_stored_records() {
         proposal,
         r#"ALTER STREAM s ADD COLUMNS ("ID" TEXT, at TIMESTAMPTZ, day DATE, "from" TEXT, "id" BIGINT, n DOUBLE PRECISION, "price €" DECIMAL, t TIME, tags TEXT[]);"#
     );
-    assert_eq!(texts(&rows(&client, &[proposal]).await, "warning"), [""; 0]);
+    assert_eq!(warnings(&client, proposal).await, [""; 0]);
     let description = &rows(&client, &["DESCRIBE s;"]).await[0]["description"];
     assert_eq!(
         description["declaredColumns"][1],
@@ -98,11 +102,8 @@ async fn alter_advises_altering_a_table_that_follows_the_stream() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
     rows(&client, &["CREATE STREAM s (k INT);", "CREATE TABLE t (k INT PRIMARY KEY) FROM s;"]).await;
-    let altered = rows(&client, &["ALTER STREAM s ADD COLUMN n INT;"]).await;
-    assert_eq!(
-        texts(&altered, "warning"),
-        ["the stream is read as before by table t; to apply the change, run ALTER TABLE"]
-    );
+    let altered = warnings(&client, "ALTER STREAM s ADD COLUMN n INT;").await;
+    assert_eq!(altered, ["the stream is read as before by table t; to apply the change, run ALTER TABLE"]);
     let (alter, insert) = ("ALTER TABLE t ADD COLUMN n INT;", "INSERT INTO s VALUES (1, 7);");
     assert_eq!(rows(&client, &[alter, insert, "SELECT n FROM t;"]).await, json!([{"n": 7}]));
 }
@@ -114,21 +115,18 @@ async fn alter_warns_about_misfits_and_readers_and_its_advice_works() {
     let view = "CREATE VIEW v (k, half) AS SELECT k, SUM(n) / 2 FROM s GROUP BY k";
     rows(&client, &["CREATE STREAM s;", view, &server.create_sink("export", "s")]).await;
     append(&client, "s", &[json!({"k": 1, "n": 7}), json!({"k": "one", "n": 1})]).await;
-    let altered = rows(&client, &["ALTER STREAM s ADD COLUMNS (k INT, n INT);"]).await;
-    let [misfits, readers, sinks] = texts(&altered, "warning")[..] else { panic!("{altered}") };
+    let altered = warnings(&client, "ALTER STREAM s ADD COLUMNS (k INT, n INT);").await;
+    let [misfits, readers, sinks] = &altered[..] else { panic!("{altered:?}") };
     assert!(misfits.starts_with("1 of the 2 newest records") && misfits.contains("column k"), "{misfits}");
-    assert!(readers.contains("by view v;") && sinks.contains("by connector export "), "{altered}");
+    assert!(readers.contains("by view v;") && sinks.contains("by connector export "), "{altered:?}");
     let read = "SELECT half FROM v WHERE k = 1;";
     assert_eq!(rows(&client, &[read]).await, json!([{"half": 3.5}]));
     assert!(readers.contains("run REFRESH VIEW"), "{readers}");
     assert_eq!(rows(&client, &["REFRESH VIEW v;", read]).await, json!([{"half": 3}]));
 
     let kept =
-        rows(&client, &["ALTER STREAM s ADD COLUMN IF NOT EXISTS K TEXT, DROP COLUMN IF EXISTS x;"]).await;
-    assert_eq!(
-        texts(&kept, "warning"),
-        ["the column is already declared as k INTEGER, and does not become K TEXT"]
-    );
+        warnings(&client, "ALTER STREAM s ADD COLUMN IF NOT EXISTS K TEXT, DROP COLUMN IF EXISTS x;").await;
+    assert_eq!(kept, ["the column is already declared as k INTEGER, and does not become K TEXT"]);
     assert_refused(&client, "ALTER STREAM s ADD x INT, ADD K INT;", "differ only in case").await;
     assert_refused(&client, "ALTER STREAM s DROP x;", "column x is not declared").await;
     assert_refused(&client, "ALTER STREAM s DROP k, DROP n;", "use DROP ALL COLUMNS").await;
@@ -168,7 +166,7 @@ async fn insert_converts_its_values_or_stores_nothing() {
 
     rows(&client, &["CREATE STREAM copy (id BIGINT NOT NULL, day DATE);"]).await;
     assert_refused(&client, "INSERT INTO copy SELECT * FROM s;", "copy has no column price").await;
-    rows(&client, &["INSERT INTO copy SELECT id FROM s WITH (START = EARLIEST);"]).await;
+    rows(&client, &["INSERT INTO copy SELECT id FROM s;"]).await;
     let is_complete = async || {
         (rows(&client, &["SELECT SUM(id) AS n FROM copy;"]).await == json!([{"n": 10}])).then_some(())
     };
@@ -229,16 +227,17 @@ async fn show_create_masks_secrets_and_names_a_namespace() {
     let client = server.client(ADMIN).await;
     let source =
         r#"CREATE SOURCE CONNECTOR crm FROM fixture WITH (config = '{"password": "hunter2"}'::JSONB);"#;
-    let connector = rows(&client, &[source, "SHOW CREATE CONNECTOR crm;"]).await;
+    rows(&client, &[source]).await;
+    let (connector, warned) = outcome(&client, "SHOW CREATE CONNECTOR crm;").await;
     assert!(!connector.to_string().contains("hunter2"), "{connector}");
-    assert!(texts(&connector, "warning")[0].contains("masked"), "{connector}");
+    assert!(warned[0].contains("masked"), "{warned:?}");
 
     rows(&client, &["CREATE STREAM eu_s (a INT);"]).await;
     let view = "CREATE VIEW v AS SELECT A, COUNT(*) AS n FROM s GROUP BY A;";
     client.create_query_with_namespace("q", view, "eu_").await.unwrap();
-    let created = rows(&client, &["SHOW CREATE VIEW eu_v;"]).await;
-    assert_eq!(texts(&created, "create_statement"), [view]);
-    assert!(texts(&created, "warning")[0].contains("namespace"), "{created}");
+    let (created, warned) = outcome(&client, "SHOW CREATE VIEW eu_v;").await;
+    assert_eq!(texts(&created, "create_statement"), [view.replace(';', " WITH (START = EARLIEST);")]);
+    assert!(warned[0].contains("namespace"), "{warned:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -260,15 +259,15 @@ async fn columns_and_values_reach_only_the_tokens_with_the_right() {
         "SHOW CREATE VIEW v;",
         "DESCRIBE s;",
     ] {
-        let error = stranger.execute_query(sql).await.expect_err(sql);
+        let error = stranger.execute(sql, ()).await.expect_err(sql);
         assert!(
             error.kind() == ErrorKind::PermissionDenied && !error.to_string().contains("salary"),
             "{sql}: {error}"
         );
     }
-    assert!(!rows(&stranger, &["EXPLAIN SELECT * FROM s;"]).await.to_string().contains("salary"));
+    assert!(!format!("{:?}", outcome(&stranger, "EXPLAIN SELECT * FROM s;").await).contains("salary"));
     for sql in ["ALTER STREAM s ADD note INT;", "DESCRIBE s;"] {
-        let answer = rows(&manager, &[sql]).await.to_string();
+        let answer = format!("{:?}", outcome(&manager, sql).await);
         assert!(answer.contains("salary") && !answer.contains("confidential"), "{answer}");
     }
     assert!(
@@ -286,7 +285,7 @@ async fn show_create_keeps_the_idempotency_window() {
     let alter = "ALTER STREAM t SET (IDEMPOTENCY_WINDOW = INTERVAL 90 SECOND);";
     rows(&client, &[create, "CREATE STREAM t AS SELECT * FROM s;", alter]).await;
     let other = "CREATE STREAM IF NOT EXISTS s WITH (IDEMPOTENCY_WINDOW = INTERVAL 2 HOUR);";
-    assert!(rows(&client, &[other]).await.to_string().contains("idempotency_window_secs"));
+    assert!(warnings(&client, other).await.concat().contains("idempotency_window_secs"));
     for (name, secs) in [("t", 90), ("s", 3600)] {
         let shown = rows(&client, &[&format!("SHOW CREATE STREAM {name};")]).await;
         rows(&client, &[&format!("DROP STREAM {name} CASCADE;")]).await;
@@ -326,9 +325,9 @@ async fn alter_and_describe_warn_about_a_misspelt_column() {
     assert!(proposal.as_str().unwrap().ends_with("a TIMESTAMP, b TIMESTAMPTZ, c TIME);"), "{proposal}");
     let expected =
         "none of the 1 newest records has the column amuont; did you mean Amount, which is not declared?";
-    let altered = rows(&client, &["ALTER STREAM s ADD COLUMNS (amuont DECIMAL(12,2), note TEXT);"]).await;
-    assert_eq!(texts(&altered, "warning"), [expected]);
+    let altered = warnings(&client, "ALTER STREAM s ADD COLUMNS (amuont DECIMAL(12,2), note TEXT);").await;
+    assert_eq!(altered, [expected]);
     assert_eq!(rows(&client, &["DESCRIBE s;"]).await[0]["description"]["warning"], expected);
-    let corrected = rows(&client, &["ALTER STREAM s ADD COLUMN amount INT, DROP COLUMN amuont;"]).await;
-    assert_eq!(texts(&corrected, "warning"), [""; 0]);
+    let corrected = warnings(&client, "ALTER STREAM s ADD COLUMN amount INT, DROP COLUMN amuont;").await;
+    assert_eq!(corrected, [""; 0]);
 }

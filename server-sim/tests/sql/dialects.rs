@@ -1,9 +1,11 @@
 //! Tests of `--sql-dialect` and of the option `DIALECT`. The results in dialect 1 are those of release 0.6 Views.
 
+use crate::sql::lifecycle::result_of;
+use crate::sql::unary_calls::{UnaryCalls, plain};
 use crate::sql::with_tokens::{ADMIN, Server};
 use crate::sql::{TIMEOUT, results};
 use hstream_testkit::eventually;
-use hstreamdb::{Client, Parameters, Row, plain_row};
+use hstreamdb::{Client, Parameters, Row};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
@@ -31,21 +33,15 @@ impl Setup {
     }
 
     async fn run(&self, sql: &str) -> Value {
-        let rows = self.client.execute_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
-        rows.into_iter().map(plain_row).collect()
+        result_of(&self.client, sql).await
     }
 
     async fn refusal(&self, sql: &str) -> String {
-        self.client.execute_query(sql).await.expect_err(sql).to_string()
+        self.client.execute(sql, ()).await.expect_err(sql).to_string()
     }
 
     async fn insert(&self, stream: &str, row: Value) {
         self.run(&format!("INSERT INTO {stream} VALUES CAST ('{row}' AS JSONB);")).await;
-    }
-
-    async fn read(&self, sql: &str) -> Value {
-        let rows = self.client.execute_view_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
-        rows.into_iter().map(plain_row).collect()
     }
 
     /// Waits until a stream has the expected number of records, and compares them.
@@ -88,9 +84,9 @@ async fn statements_give_the_results_of_the_first_release(setup: Setup) {
     let window = |start: &str, end: &str| json!([{"n": 1, "window_start": format!("2024-01-{start}:00Z"), "window_end": format!("2024-01-{end}:00Z")}]);
     setup.expect("alias", json!([{"id": 2, "country": "b"}, {"id": 3, "country": "c"}])).await;
     setup.expect("slice", json!([{"e": [1, 2]}, {"e": [1, 2]}, {"e": [1, 2]}])).await;
-    assert_eq!(setup.read("SELECT * FROM weeks;").await, window("04T00:00", "11T00:00"));
-    assert_eq!(setup.read("SELECT * FROM constant;").await, json!([{"n": 3}]));
-    assert_eq!(setup.read("SELECT * FROM hops;").await, window("10T00:00", "11T00:00"));
+    assert_eq!(setup.run("SELECT * FROM weeks;").await, window("04T00:00", "11T00:00"));
+    assert_eq!(setup.run("SELECT * FROM constant;").await, json!([{"n": 3}]));
+    assert_eq!(setup.run("SELECT * FROM hops;").await, window("10T00:00", "11T00:00"));
     setup.expect("quiet", window("10T12:00", "10T12:01")).await;
 }
 
@@ -137,15 +133,16 @@ async fn check_every_call(setup: &Setup, option: &str, dialect: u32) {
 
     let read = format!("{SLICE} FROM {view} {option};");
     client.parse_sql(&read).await.unwrap();
-    assert_eq!(setup.read(&read).await, json!([row]));
-    assert_eq!(setup.run(&read).await, json!([{"SELECTVIEW": row}]));
+    let unary = UnaryCalls::connect(&server.url()).await;
+    assert_eq!(plain(unary.execute_view_query(&read).await.unwrap()), json!([row]));
+    assert_eq!(plain(unary.execute_query(&read).await.unwrap()), json!([{"SELECTVIEW": row}]));
     let mut selected = client.select(&read, &Parameters::default()).await.unwrap();
     assert_eq!(json!(selected.next().await.unwrap()), row);
     let posted = server.http(ADMIN, "POST /v1/sql", &read).await.rest().await;
     assert_eq!(serde_json::from_str::<Value>(&posted).unwrap(), json!([row]));
 
     let explain = format!("EXPLAIN SELECT COUNT(*) FROM {source} GROUP BY 1 EMIT CHANGES {option};");
-    assert_eq!(client.execute_query(&explain).await.is_ok(), dialect == 1);
+    assert_eq!(client.execute(&explain, ()).await.is_ok(), dialect == 1);
     assert_eq!(setup.dialect_of(&view).await, dialect);
     assert_eq!(setup.dialect_of(&format!("QUERY {named}")).await, dialect);
 }
@@ -177,7 +174,9 @@ async fn later_features_are_refused_under_the_flag_with_the_option_to_add() {
     }
     let refusal = setup.client.query("SELECT a FROM s EMIT CHANGES LIMIT 1;").await.unwrap_err();
     assert!(refusal.to_string().contains(STANDARD), "{refusal}");
-    assert!(setup.refusal("SELECT * FROM v").await.contains(r#"dialect 1 needs a ";""#));
+    let unary = UnaryCalls::connect(&setup.server.url()).await;
+    let unfinished = unary.execute_query("SELECT * FROM v").await.unwrap_err();
+    assert!(unfinished.message().contains(r#"dialect 1 needs a \";\""#), "{unfinished}");
     assert!(setup.refusal("SELECT 1 WITH (DIALECT = 3);").await.contains("DIALECT must be 1 or 2"));
 }
 
@@ -203,7 +202,7 @@ async fn statements_of_tools_and_sinks_work_under_the_flag() {
     .await;
     // A join reads the view with a statement of its own.
     let joined = setup.run(&format!("SELECT v.n FROM s JOIN v ON s.a = v.a {STANDARD};")).await;
-    assert_eq!(joined, json!([{"SELECTVIEW": {"n": 1}}]));
+    assert_eq!(joined, json!([{"n": 1}]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -223,7 +222,7 @@ async fn a_replacement_moves_a_query_only_to_a_later_dialect() {
         ] {
             setup.run(&replace(more, option)).await;
             assert_eq!(setup.dialect_of("v").await, dialect, "{more} {option}");
-            assert_eq!(setup.read("SELECT n FROM v;").await, json!([{"n": 1}]));
+            assert_eq!(setup.run("SELECT n FROM v;").await, json!([{"n": 1}]));
         }
         let refusal = setup.refusal(&replace("", setup.first)).await;
         assert!(refusal.contains("gets dialect 1 only if you drop it first"), "{refusal}");

@@ -1,7 +1,7 @@
 //! Tests of the checks and warnings for tables that apply the results of a query.
 
 use crate::sql::TIMEOUT;
-use crate::sql::lifecycle::{read, run};
+use crate::sql::lifecycle::{read, result_of, run};
 use crate::sql::schemas::warnings;
 use crate::sql::table_lifecycle::expect_refusal;
 use crate::sql::tables::{assert_warns, read_warnings};
@@ -12,7 +12,7 @@ use serde_json::json;
 
 const SOURCES: [&str; 4] = [
     "CREATE TABLE a (id INT PRIMARY KEY, v INT);",
-    "INSERT INTO a VALUES (1, 10), (2, 20) WITH (WAIT = TRUE);",
+    "INSERT INTO a VALUES (1, 10), (2, 20);",
     "CREATE VIEW w AS SELECT id, v FROM a;",
     "CREATE STREAM cs AS SELECT * FROM w WITH (CHANGE_COLUMN = 'op');",
 ];
@@ -75,7 +75,7 @@ async fn a_fed_table_warns_while_a_row_of_its_view_fails() {
     run(client, &[&cascade("id, 100 / (v - 20) AS v", true)]).await;
     let warning = eventually("b warns", TIMEOUT, async || read_warnings(client, "b").await.pop()).await;
     assert!(warning.contains("a view with a failed row") && !warning.contains("zero"), "{warning}");
-    let status = format!("{:?}", client.execute_query("SHOW QUERIES;").await.unwrap());
+    let status = result_of(client, "SHOW QUERIES;").await.to_string();
     assert!(status.contains("a row of view w fails: division by zero"), "{status}");
     run(client, &["DELETE FROM a WHERE id = 2;"]).await;
     eventually("the warning ends", TIMEOUT, async || {

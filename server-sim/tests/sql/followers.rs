@@ -23,7 +23,7 @@ async fn views_and_lookups_wait_for_a_paused_table_and_say_so() {
         "CREATE STREAM s (id BIGINT);",
         "CREATE STREAM joined AS SELECT t.n FROM s JOIN t ON t.id = s.id;",
         "PAUSE QUERY t;",
-        "UPDATE t SET n = 11 WHERE id = 1;",
+        "UPDATE t SET n = 11 WHERE id = 1 WITH (WAIT = FALSE);",
         "INSERT INTO s VALUES (1);",
         "CREATE VIEW late AS SELECT SUM(n) AS n FROM t;",
     ];

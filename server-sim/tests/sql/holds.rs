@@ -1,6 +1,6 @@
 //! Tests of the holds of tables, views and queries, and of their reports of lost records.
 
-use crate::sql::lifecycle::{read, run, shown, trim_at};
+use crate::sql::lifecycle::{read, result_of, run, shown, trim_at};
 use crate::sql::schemas::warnings;
 use crate::sql::table_lifecycle::expect_refusal;
 use crate::sql::tables::{assert_warns, read_warnings};
@@ -45,8 +45,14 @@ async fn a_stopped_table_and_its_followers_hold_their_changes_across_a_kill() {
     .await;
     assert_warns(&warnings(&client, "TERMINATE QUERY q").await, "query q holds its unread changes");
     expect_refusal(&client, "ALTER TABLE t SET (HOLD_RECORDS = FALSE)", "always holds").await;
-    run(&client, &["INSERT INTO t (id) VALUES (1), (2), (3)", "ALTER STREAM t SET (RETENTION_BYTES = 1)"])
-        .await;
+    run(
+        &client,
+        &[
+            "INSERT INTO t (id) VALUES (1), (2), (3) WITH (WAIT = FALSE)",
+            "ALTER STREAM t SET (RETENTION_BYTES = 1)",
+        ],
+    )
+    .await;
     server.kill().unwrap();
     let server = start(folder.path(), port.number());
     let client = Client::connect(&server.url()).await.unwrap();
@@ -91,7 +97,7 @@ async fn the_option_changes_in_place_and_a_table_holds_for_its_followers() {
     run(
         &client,
         &[
-            "CREATE STREAM s",
+            "CREATE STREAM s WITH (DURATION = INTERVAL 1 DAY)",
             "CREATE TABLE f (id INT PRIMARY KEY) FROM s",
             "CREATE VIEW v AS SELECT COUNT(*) AS n FROM f",
             "CREATE STREAM q AS SELECT id FROM s WITH (HOLD_RECORDS = TRUE, DIALECT = 1);",
@@ -100,7 +106,7 @@ async fn the_option_changes_in_place_and_a_table_holds_for_its_followers() {
         ],
     )
     .await;
-    let statement = &client.execute_query("SHOW CREATE QUERY q").await.unwrap()[0]["create_statement"];
+    let statement = &result_of(&client, "SHOW CREATE QUERY q").await[0]["create_statement"];
     assert!(statement.as_str().unwrap().contains("HOLD_RECORDS = TRUE"), "{statement}");
     run(&client, &[statement.as_str().unwrap()]).await;
     expect_refusal(&client, "SELECT * FROM s WITH (HOLD_RECORDS = TRUE)", "HOLD_RECORDS is for").await;
@@ -132,8 +138,15 @@ async fn a_loss_is_reported_in_records() {
     let client = server.client(ADMIN).await;
     run(&client, &["CREATE TABLE t (id INT PRIMARY KEY)", "INSERT INTO t VALUES (0)"]).await;
     read(&client, "t").await.unwrap();
-    run(&client, &["PAUSE QUERY t", "INSERT INTO t VALUES (1), (2), (3)", "INSERT INTO t VALUES (4), (5)"])
-        .await;
+    run(
+        &client,
+        &[
+            "PAUSE QUERY t",
+            "INSERT INTO t VALUES (1), (2), (3) WITH (WAIT = FALSE)",
+            "INSERT INTO t VALUES (4), (5) WITH (WAIT = FALSE)",
+        ],
+    )
+    .await;
     trim_at(&server.url(), "t", true).await;
     let is_counted = async || (shown(&client, "t").await["removedUnreadRecords"] == 5).then_some(());
     eventually("the paused table reports its loss", TIMEOUT, is_counted).await;

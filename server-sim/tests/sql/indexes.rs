@@ -1,23 +1,20 @@
 //! Tests of the lifecycle, the memory and the rights of indexes against real servers.
 
 use crate::sql::lifecycle::{read, run, shown};
-use crate::sql::schemas::warnings;
+use crate::sql::schemas::{answer, warnings};
 use crate::sql::table_lifecycle::expect_refusal;
+use crate::sql::tables::assert_warns;
 use crate::sql::with_tokens::{ADMIN, Server};
 use crate::sql::{TIMEOUT, start, start_with};
 use hstream_testkit::{Port, eventually};
 use hstreamdb::Client;
-use serde_json::{Value, json};
+use serde_json::json;
 use tempfile::TempDir;
-
-async fn answer(client: &Client, sql: &str) -> String {
-    Value::from(client.execute_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"))).to_string()
-}
 
 /// Whether a read of `n = 20` skips the row with the id 1 and without `n`, for which it would fail.
 async fn uses_index(client: &Client, view: &str) -> bool {
-    let sql = format!("SELECT id FROM {view} WHERE 100 / (id - 1) > 0 AND n = 20 WITH (STRICT = TRUE);");
-    client.execute_view_query(&sql).await.is_ok_and(|rows| rows.len() == 1)
+    let sql = format!("SELECT id FROM {view} WHERE 100 / (id - 1) > 0 AND n = 20;");
+    client.execute(&sql, ()).await.is_ok_and(|rows| rows.row_count() == Some(1))
 }
 
 async fn await_index(client: &Client, view: &str, is_used: bool) {
@@ -44,8 +41,8 @@ async fn an_index_outlives_a_kill_and_new_definitions_but_not_its_column() {
         &["CREATE INDEX ON t (N DESC)", "CREATE INDEX i ON v (n)", "CREATE INDEX IF NOT EXISTS i ON v (n)"],
     )
     .await;
+    assert_warns(&warnings(&client, "CREATE INDEX i ON t (n)").await, "i exists with another definition");
     for (sql, text) in [
-        ("CREATE INDEX i ON t (n)", "already exists"),
         ("CREATE INDEX v ON t (n)", "already exists"),
         ("CREATE INDEX ON t (doc)", "its type is JSON"),
         ("CREATE INDEX ON v (seen)", "from the clock"),
@@ -65,7 +62,7 @@ async fn an_index_outlives_a_kill_and_new_definitions_but_not_its_column() {
     run(
         &client,
         &[
-            "UPDATE t SET n = n + 1 WHERE 100 / (id - 1) > 0 AND n > 20 WITH (WAIT = TRUE)",
+            "UPDATE t SET n = n + 1 WHERE 100 / (id - 1) > 0 AND n > 20",
             "ALTER TABLE t ADD COLUMN z INT",
             "CREATE OR REPLACE VIEW v AS SELECT id, n FROM t",
         ],
@@ -91,7 +88,7 @@ async fn an_index_that_does_not_fit_leaves_its_table_usable() {
     let client = Client::connect(&server.url()).await.unwrap();
     run(&client, &[
         "CREATE TABLE t (id INT PRIMARY KEY, n INT, s TEXT)",
-        "INSERT INTO t SELECT x AS id, NULLIF(10 * x, 10) AS n, REPEAT('x', 30000) AS s FROM GENERATE_SERIES(1, 100) g (x) WITH (WAIT = TRUE)",
+        "INSERT INTO t SELECT x AS id, NULLIF(10 * x, 10) AS n, REPEAT('x', 30000) AS s FROM GENERATE_SERIES(1, 100) g (x)",
         "CREATE INDEX wide ON t (n, s, s, s, s, s)",
     ]).await;
     server.kill().unwrap();
@@ -100,17 +97,9 @@ async fn an_index_that_does_not_fit_leaves_its_table_usable() {
         async || shown(&client, "t").await["warnings"].to_string().contains("index wide does not fit");
     eventually("the status names the index", TIMEOUT, async || is_missing().await.then_some(())).await;
     // A slow build outlasts its statement, which then only warns.
-    let second = client.execute_query("CREATE INDEX second ON t (s, s, s, s, s)").await;
-    let second = second.map_or_else(|error| error.to_string(), |rows| Value::from(rows).to_string());
+    let second = answer(&client, "CREATE INDEX second ON t (s, s, s, s, s)").await;
     assert!(second.contains("was not created") || second.contains("not complete"), "{second}");
-    run(
-        &client,
-        &[
-            "INSERT INTO t VALUES (0, 0, '') WITH (WAIT = TRUE)",
-            "DELETE FROM t WHERE id > 2 WITH (WAIT = TRUE)",
-        ],
-    )
-    .await;
+    run(&client, &["INSERT INTO t VALUES (0, 0, '')", "DELETE FROM t WHERE id > 2"]).await;
     await_index(&client, "t", true).await;
 }
 

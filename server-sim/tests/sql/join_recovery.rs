@@ -125,9 +125,8 @@ fn copy_folder(from: &Path, to: &Path) {
 async fn write_pipelines(folder: &Path) {
     let server = start_embedded(folder);
     let client = Client::connect(&server.url()).await.unwrap();
-    let kept = "WITH (DURATION = INTERVAL 20000 DAY);";
     for stream in ["bids", "asks", "matched", "ranked"] {
-        run(&client, &[&format!("CREATE STREAM {stream} {kept}")]).await;
+        run(&client, &[&format!("CREATE STREAM {stream};")]).await;
     }
     let statements = [
         "CREATE VIEW totals AS SELECT item, SUM(price) AS total FROM bids GROUP BY item;",

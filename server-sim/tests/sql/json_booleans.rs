@@ -1,4 +1,4 @@
-//! Tests the text of a JSON boolean in the default mode.
+//! Tests the text of a JSON boolean in both modes.
 
 use crate::sql::lifecycle::run;
 use crate::sql::schemas::{select, warnings};
@@ -19,7 +19,7 @@ async fn a_declared_document_has_true_in_every_statement_and_the_other_spelling_
             r#"INSERT INTO t VALUES (1, 0, '{"on": true}'), (2, 0, '{"on": "TRUE"}');"#,
             &format!("CREATE VIEW v AS SELECT id, n FROM t WHERE {is_on};"),
             &format!("UPDATE t SET n = n + 1 WHERE id IN (1, 2) AND {is_on};"),
-            &format!("UPDATE t SET n = n + 10 WHERE {is_on} WITH (WAIT = TRUE);"),
+            &format!("UPDATE t SET n = n + 10 WHERE {is_on};"),
         ],
     )
     .await;
@@ -34,7 +34,8 @@ async fn a_declared_document_has_true_in_every_statement_and_the_other_spelling_
         [("t", "true", false), ("t", "TRUE", true), ("s", "true", true), ("s", "TRUE", false)]
     {
         let sql = format!(
-            "CREATE VIEW {source}_{warns} AS SELECT COUNT(*) AS n FROM {source} WHERE doc->>'on' = '{text}';"
+            "CREATE VIEW {source}_{warns} AS SELECT COUNT(*) AS n FROM {source} WHERE doc->>'on' = '{text}' \
+             WITH (STRICT = FALSE);"
         );
         assert_eq!(warnings(&client, &sql).await.concat().contains("matches only a string"), warns, "{sql}");
     }

@@ -2,16 +2,19 @@
 
 use crate::sql::TIMEOUT;
 use crate::sql::results::all;
+use crate::sql::unary_calls::{UnaryCalls, plain};
 use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_server::limits::Limits;
 use hstream_server::local_cluster::TestCluster;
 use hstream_server::node::NodeConfig;
 use hstream_testkit::eventually;
-use hstreamdb::{Client, Error, ErrorKind, Record, RecordBatch, ResourceKind, Rows};
+use hstreamdb::admin::ResourceKind;
+use hstreamdb::{Client, Error, ErrorKind, Record, RecordBatch, Rows};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
+use tonic::Code;
 
 const SELECT: &str = "SELECT * FROM v;";
 /// With keys of [`WIDE`] bytes, this many groups exceed both the client's prefetch buffer and a unary response.
@@ -20,9 +23,9 @@ const WIDE: usize = 4096;
 
 /// Creates the view `v` with one group per number, whose keys have `width` bytes.
 async fn fill(client: &Client, groups: usize, width: usize) {
-    client.execute_query("CREATE STREAM s;").await.unwrap();
+    client.execute("CREATE STREAM s;", ()).await.unwrap();
     client
-        .execute_query("CREATE VIEW v AS SELECT k, COUNT(*) AS c, SUM(n) AS n FROM s GROUP BY k;")
+        .execute("CREATE VIEW v AS SELECT k, COUNT(*) AS c, SUM(n) AS n FROM s GROUP BY k;", ())
         .await
         .unwrap();
     let producer = client.producer("s").build().await.unwrap();
@@ -62,8 +65,8 @@ async fn view_memory(server: &Server) -> u64 {
 }
 
 pub async fn start_cluster(folder: &TempDir, limits: Limits) -> TestCluster {
-    let (data_dir, sql) = (folder.path().to_owned(), Some(Arc::new(hstream_sql::Sql) as _));
-    let config = NodeConfig { port: 0, internal_port: 0, data_dir, sql, limits, ..NodeConfig::default() };
+    let data_dir = folder.path().to_owned();
+    let config = NodeConfig { port: 0, internal_port: 0, data_dir, limits, ..NodeConfig::default() };
     TestCluster::builder().config(config).auto_init(true).nodes(3).start().await.unwrap()
 }
 
@@ -87,16 +90,16 @@ async fn large_view_result_streams_and_is_released_on_drop_or_revocation() {
     assert_whole(&client, GROUPS).await;
     let text = server.http(ADMIN, "POST /v1/sql", SELECT).await.rest().await;
     assert_eq!(serde_json::from_str::<Vec<Value>>(&text).unwrap().len(), GROUPS);
-    for refused in [
-        client.execute_view_query(SELECT).await.unwrap_err(),
-        client.execute_query(SELECT).await.unwrap_err(),
-    ] {
+    let unary = UnaryCalls::connect(&server.url()).await;
+    for refused in
+        [unary.execute_view_query(SELECT).await.unwrap_err(), unary.execute_query(SELECT).await.unwrap_err()]
+    {
         assert!(
-            refused.kind() == ErrorKind::Overloaded && refused.to_string().contains("client.select"),
+            refused.code() == Code::ResourceExhausted && refused.message().contains("client.select"),
             "{refused}"
         );
     }
-    assert_eq!(client.execute_view_query("SELECT * FROM v WHERE n < 500;").await.unwrap().len(), 500);
+    assert_eq!(unary.execute_view_query("SELECT * FROM v WHERE n < 500;").await.unwrap().len(), 500);
 
     let is_released = async || (view_memory(&server).await == 0).then_some(());
     let unread = client.query(SELECT).await.unwrap();
@@ -151,16 +154,20 @@ mod system {
         fill(&client, 1, 1).await;
         let (owner, forwarded) = through_another_node(&cluster, &client).await;
         cluster.kill(owner).await.unwrap();
+        let expected = json!({"k": "0", "c": 1, "n": 0});
         let read = async |client: &Client| {
-            let (rows, statement, unary) = tokio::join!(
-                client.query(SELECT),
-                client.execute_query(SELECT),
-                client.execute_view_query(SELECT)
-            );
-            assert_eq!(all(&mut rows.unwrap()).await, json!([{"k": "0", "c": 1, "n": 0}]));
-            assert_eq!(statement.unwrap()[0]["SELECTVIEW"], json!(unary.unwrap()[0]));
+            assert_eq!(all(&mut client.query(SELECT).await.unwrap()).await, json!([expected]));
         };
-        tokio::join!(read(&client), read(&forwarded));
+        let unary =
+            UnaryCalls::connect(&format!("hstream://{}", cluster.address(owner % 3 + 1).unwrap())).await;
+        let ((), (), statement, view) = tokio::join!(
+            read(&client),
+            read(&forwarded),
+            unary.execute_query(SELECT),
+            unary.execute_view_query(SELECT)
+        );
+        assert_eq!(plain(statement.unwrap()), json!([{"SELECTVIEW": expected}]));
+        assert_eq!(plain(view.unwrap()), json!([expected]));
         cluster.shutdown().await;
     }
 }

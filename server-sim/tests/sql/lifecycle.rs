@@ -3,7 +3,7 @@
 use crate::sql::with_tokens::{ADMIN, Server};
 use crate::sql::{TIMEOUT, results, start};
 use hstream_testkit::{Port, eventually, sample};
-use hstreamdb::{Client, DeleteStreamOptions, Error, ErrorKind, Record, RecordBatch, plain_row};
+use hstreamdb::{Client, DeleteStreamOptions, Error, ErrorKind, Record, RecordBatch};
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::api::{SpecialOffset, StreamOffset, TrimStreamRequest, stream_offset};
 use serde_json::{Value, json};
@@ -11,25 +11,37 @@ use std::collections::HashMap;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
+/// Runs a statement, and returns its rows as a JSON array, and its warnings.
+pub(crate) async fn outcome(client: &Client, sql: &str) -> (Value, Vec<String>) {
+    let rows = client.execute(sql, ()).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+    let warnings = rows.warnings().into_iter().map(|warning| warning.message).collect();
+    (rows.all().await.unwrap().into(), warnings)
+}
+
+/// Runs a statement, and returns its rows as a JSON array.
+pub(crate) async fn result_of(client: &Client, sql: &str) -> Value {
+    outcome(client, sql).await.0
+}
+
 pub(crate) async fn run(client: &Client, statements: &[&str]) {
     for sql in statements {
-        client.execute_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+        outcome(client, sql).await;
     }
 }
 
 pub(crate) async fn refusal(client: &Client, sql: &str) -> String {
-    client.execute_query(sql).await.expect_err(sql).to_string()
+    client.execute(sql, ()).await.expect_err(sql).to_string()
 }
 
 pub(crate) async fn read(client: &Client, view: &str) -> Result<Value, Error> {
-    let rows = client.execute_view_query(&format!("SELECT * FROM {view};")).await?;
-    let mut rows: Vec<Value> = rows.into_iter().map(|row| plain_row(row).into()).collect();
+    let rows = client.execute(&format!("SELECT * FROM {view};"), ()).await?.all().await?;
+    let mut rows: Vec<Value> = rows.into_iter().map(Value::Object).collect();
     rows.sort_by_key(Value::to_string);
     Ok(rows.into())
 }
 
 async fn queries(client: &Client) -> Vec<Value> {
-    client.execute_query("SHOW QUERIES;").await.unwrap()[0]["queries"].as_array().unwrap().clone()
+    result_of(client, "SHOW QUERIES;").await[0]["queries"].as_array().unwrap().clone()
 }
 
 pub(crate) async fn shown(client: &Client, id: &str) -> Value {
@@ -145,7 +157,7 @@ async fn a_deleted_source_is_an_error_after_its_last_record() {
     run(&client, &["TERMINATE QUERY v;"]).await;
     assert_eq!(read(&client, "v").await.unwrap(), json!([{"k": "x", "n": 2}]));
     run(&client, &[&COUNTS[1].replace("CREATE", "CREATE OR REPLACE"), COUNTS[2]]).await;
-    assert_eq!(read(&client, "v").await.unwrap(), json!([{"k": "x", "n": 3}]));
+    assert_eq!(read(&client, "v").await.unwrap(), json!([{"k": "x", "n": 4}]));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -161,7 +173,7 @@ async fn terminate_releases_the_source_and_drop_releases_the_query_name() {
     assert_eq!(queries(&client).await.len(), 1, "a refused statement deletes no query");
     // The first round finds a running query, the second a terminated one.
     for _ in 0..2 {
-        assert_eq!(client.execute_query(create).await.unwrap()[0]["stream_query_id"], "r");
+        assert_eq!(result_of(&client, create).await[0]["stream_query_id"], "r");
         run(&client, &["TERMINATE QUERY r;", "DROP STREAM r;"]).await;
     }
     assert_eq!(queries(&client).await.len(), 1);
@@ -169,45 +181,49 @@ async fn terminate_releases_the_source_and_drop_releases_the_query_name() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replacement_rebuilds_a_view_or_reports_discarded_state() {
+async fn replacement_with_state_warn_rebuilds_a_view_or_reports_discarded_state() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
     run(&client, &COUNTS).await;
-    let replace = async |select: &str| {
-        run(&client, &[&format!("CREATE OR REPLACE VIEW v AS SELECT {select};")]).await;
+    let statement = |select: &str, start: &str| {
+        format!("CREATE OR REPLACE VIEW v AS SELECT {select} WITH (START = {start}, STATE = WARN);")
+    };
+    let replace = async |select: &str, start: &str| {
+        run(&client, &[&statement(select, start)]).await;
         (read(&client, "v").await.unwrap(), shown(&client, "v").await["notice"].clone())
     };
     assert_eq!(read(&client, "v").await.unwrap(), json!([{"k": "x", "n": 2}]));
-    let (rows, notice) = replace("a, COUNT(*) AS n FROM s GROUP BY a").await;
+    let regrouped = "a, COUNT(*) AS n FROM s GROUP BY a";
+    let (rows, notice) = replace(regrouped, "LATEST").await;
     assert!(
         rows == json!([]) && notice.as_str().unwrap().contains("discarded its groups"),
         "{rows} {notice}"
     );
-    let sums = "k, SUM(a) AS n FROM s GROUP BY k WITH (START = EARLIEST)";
-    let rebuilt = (json!([{"k": "x", "n": 3}]), Value::Null);
-    assert_eq!(replace(sums).await, rebuilt);
 
+    let sums = "k, SUM(a) AS n FROM s GROUP BY k";
+    let rebuilt = (json!([{"k": "x", "n": 3}]), Value::Null);
+    assert_eq!(replace(sums, "EARLIEST").await, rebuilt);
     trim(&server, "s").await;
     // A rebuild would now lose the trimmed records.
-    assert_eq!(replace(sums).await, rebuilt);
-    let (rows, notice) = replace(&sums.replace("AS n", "AS total")).await;
+    assert_eq!(replace(sums, "EARLIEST").await, rebuilt);
+    let (rows, notice) = replace(&sums.replace("AS n", "AS total"), "EARLIEST").await;
     assert_eq!(rows, json!([{"k": "x", "total": 3}]));
     assert!(notice.as_str().unwrap().contains("keeps its groups"), "{notice}");
-    assert_eq!(replace("k, SUM(a) AS n FROM s GROUP BY k").await, rebuilt);
-    let refused = refusal(&client, &format!("CREATE OR REPLACE VIEW v AS SELECT {sums};")).await;
+    assert_eq!(replace(sums, "LATEST").await, rebuilt);
+    let refused = refusal(&client, &statement(sums, "EARLIEST")).await;
     assert!(refused.contains("omit the option to keep the groups"), "{refused}");
-    // Other groups, or a subquery, cannot keep the state with or without the option.
-    let (rows, notice) = replace("a, COUNT(*) AS n FROM s GROUP BY a WITH (START = EARLIEST)").await;
+
+    // Other groups, or a subquery, cannot keep the state with either start.
+    let (rows, notice) = replace(regrouped, "EARLIEST").await;
     assert_eq!(rows, json!([]));
     assert!(notice.as_str().unwrap().contains("counts only the remaining ones"), "{notice}");
     run(&client, &["INSERT INTO s (k, a) VALUES ('y', 5);"]).await;
     trim(&server, "s").await;
-    let (rows, notice) =
-        replace("n FROM (SELECT k, COUNT(*) AS n FROM s GROUP BY k) AS t WITH (START = EARLIEST)").await;
+    let (rows, notice) = replace("n FROM (SELECT k, COUNT(*) AS n FROM s GROUP BY k) AS t", "EARLIEST").await;
     assert_eq!(rows, json!([]));
     assert!(notice.as_str().unwrap().contains("counts only the remaining ones"), "{notice}");
 
-    run(&client, &["CREATE STREAM r AS SELECT a FROM s;"]).await;
+    run(&client, &["CREATE STREAM r AS SELECT a FROM s WITH (START = LATEST);"]).await;
     let refused =
         refusal(&client, "CREATE OR REPLACE STREAM r AS SELECT k FROM s WITH (START = EARLIEST);").await;
     assert!(refused.contains("a second time"), "{refused}");
@@ -288,7 +304,7 @@ async fn stats_and_meta_commands_show_only_queries_visible_to_the_caller() {
     }
     for command in ["meta list -r query-info", "meta list -r view-info", "meta get -r view-info -i v"] {
         let entry: Value = serde_json::from_str(content(&client, command).await.as_str().unwrap()).unwrap();
-        assert_eq!(entry["queryText"], COUNTS[1], "{command}");
+        assert_eq!(entry["queryText"], COUNTS[1].replace(';', " WITH (START = EARLIEST);"), "{command}");
     }
     let metrics = server.http(ADMIN, "GET /metrics", "").await.rest().await;
     let reads = metrics.lines().find(|line| line.starts_with("hstream_exporter_view_total_execute_queries{"));

@@ -33,12 +33,16 @@ mod table_outcomes;
 mod table_reads;
 mod table_rights;
 mod tables;
+mod unary_calls;
 mod view_stacks;
 mod views_as_sources;
 mod with_tokens;
 
+use crate::sql::lifecycle::result_of;
+use crate::sql::unary_calls::{UnaryCalls, plain};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, eventually, sample};
-use hstreamdb::{Client, Offset, Record, RecordBatch, Row, StreamOptions, plain_row};
+use hstreamdb::bindings::plain_row;
+use hstreamdb::{Client, Offset, Record, RecordBatch, Row, StreamOptions};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -94,7 +98,7 @@ async fn results_and_views_are_exact_across_repeated_server_kills() {
         "CREATE STREAM late AS SELECT n, line FROM rides WHERE n % 3 = 0;",
         "CREATE VIEW lines AS SELECT line, COUNT(*) AS rides, SUM(n) AS total FROM rides GROUP BY line;",
     ] {
-        client.execute_query(sql).await.unwrap();
+        client.execute(sql, ()).await.unwrap();
     }
     let (kills, killed) = (sample::some_or_all(6, 100), Arc::new(AtomicBool::new(false)));
     let appending = tokio::spawn({
@@ -135,11 +139,12 @@ async fn results_and_views_are_exact_across_repeated_server_kills() {
         let line = lines.entry(format!("U{}", number % 7)).or_default();
         *line = (line.0 + 1, line.1 + number);
     }
-    let view = client.execute_view_query("SELECT * FROM lines;").await.unwrap().into_iter().map(plain_row);
-    let number = |row: &Row, name: &str| row[name].as_u64().unwrap();
-    let view = view.map(|row| {
-        (row["line"].as_str().unwrap().to_owned(), (number(&row, "rides"), number(&row, "total")))
-    });
+    let view = result_of(&client, "SELECT * FROM lines;").await;
+    let number = |row: &Value, name: &str| row[name].as_u64().unwrap();
+    let view =
+        view.as_array().unwrap().iter().map(|row| {
+            (row["line"].as_str().unwrap().to_owned(), (number(row, "rides"), number(row, "total")))
+        });
     assert_eq!(view.collect::<BTreeMap<_, _>>(), lines);
     client.close(TIMEOUT).await.unwrap();
     server.stop().unwrap();
@@ -151,8 +156,9 @@ async fn upstream_test_statements_give_the_expected_results() {
     let folder = TempDir::new().unwrap();
     let server = start(folder.path(), 0);
     let client = Client::connect(&server.url()).await.unwrap();
+    let unary = UnaryCalls::connect(&server.url()).await;
     let run =
-        async |sql: &str| client.execute_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+        async |sql: &str| unary.execute_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
     for stream in ["s1", "s4", "s5", "sink", "mixed"] {
         run(&format!("CREATE STREAM {stream};")).await;
     }
@@ -199,18 +205,16 @@ async fn upstream_test_statements_give_the_expected_results() {
     run("CREATE VIEW v AS SELECT key2, key3, SUM(key1) FROM s1 GROUP BY key2, key3;").await;
     run("INSERT INTO s1 (key1, key2, key3) VALUES (4, 'hello_00000000000000000000', TRUE);").await;
     run("INSERT INTO s1 (key1, key2, key3) VALUES (5, 'hello_00000000000000000000', FALSE);").await;
-    let rows = client.execute_view_query("SELECT * FROM v WHERE key3 = FALSE;").await.unwrap();
+    let rows = unary.execute_view_query("SELECT * FROM v WHERE key3 = FALSE;").await.unwrap();
     let expected = json!({"SUM(key1)": 5, "key2": "hello_00000000000000000000", "key3": false});
-    assert_eq!(rows.into_iter().map(|row| Value::Object(plain_row(row))).collect::<Vec<_>>(), [expected]);
+    assert_eq!(plain(rows), json!([expected]));
     client.close(TIMEOUT).await.unwrap();
     server.stop().unwrap();
 }
 
 #[test]
-fn both_server_binaries_include_sql() {
-    let [server, alias] = [env!("CARGO_BIN_EXE_hstream-server"), env!("CARGO_BIN_EXE_hstream-server-sql")]
-        .map(|program| std::process::Command::new(program).arg("--version").output().unwrap().stdout)
-        .map(|version| String::from_utf8(version).unwrap());
-    assert!(server.contains("\nSQL: hstream-sql "), "{server}");
-    assert_eq!(alias, server);
+fn the_version_names_the_sql_engine() {
+    let output = std::process::Command::new(env!("CARGO_BIN_EXE_hstream-server")).arg("--version").output();
+    let version = String::from_utf8(output.unwrap().stdout).unwrap();
+    assert!(version.contains("\nSQL: hstream-sql "), "{version}");
 }

@@ -1,7 +1,7 @@
-//! Tests of the option `ONLINE`, and of cascades that outlive their statement.
+//! Tests of online replacements, and of cascades that outlive their statement.
 
 use crate::sql::TIMEOUT;
-use crate::sql::lifecycle::{read, refusal, run};
+use crate::sql::lifecycle::{read, refusal, result_of, run};
 use crate::sql::schemas::{select, warnings};
 use crate::sql::tables::{assert_warns, read_warnings};
 use crate::sql::with_tokens::{ADMIN, Server};
@@ -19,7 +19,7 @@ const OTHERS: &str = "narrow read:gate\n";
 const WITH_GATE: &str = "narrow read:gate\nkeeper name=keeper read manage\n";
 
 fn replace(select: &str, options: &str) -> String {
-    format!("CREATE OR REPLACE VIEW a AS SELECT {select} WITH (ONLINE = TRUE{options});")
+    format!("CREATE OR REPLACE VIEW a AS SELECT {select}{options};")
 }
 
 /// Starts a server with a table `gate` that gives a new view no rows, until the tokens are [`WITH_GATE`] again.
@@ -40,15 +40,21 @@ async fn all_readers_are_checked_first_and_none_loses_state_unasked() {
     let server = Server::start("partial read manage:a\n");
     let client = server.client(ADMIN).await;
     run(&client, &STACK).await;
-    let counted = "CREATE VIEW counted AS SELECT COUNT(n) AS n FROM s JOIN a ON s.id = a.id;";
+    // With `START = EARLIEST`, these views could be rebuilt.
+    let counted =
+        "CREATE VIEW counted AS SELECT COUNT(n) AS n FROM s JOIN a ON s.id = a.id WITH (START = LATEST);";
     run(&client, &["CREATE STREAM s (id INT, n INT);", counted, "INSERT INTO s VALUES (1, 1);"]).await;
-    run(&client, &["CREATE VIEW joined AS SELECT MAX(n) AS n FROM s JOIN t ON s.id = t.id;"]).await;
+    run(
+        &client,
+        &["CREATE VIEW joined AS SELECT MAX(n) AS n FROM s JOIN t ON s.id = t.id WITH (START = LATEST);"],
+    )
+    .await;
     let doubled = "id, 2 * v AS v FROM t";
     for (sql, reader) in [
         (replace("id FROM t", ""), "view total"),
         (replace("v FROM t", ""), "view counted"),
-        (replace(doubled, ", CASCADE = TRUE, STATE = KEEP"), "view counted"),
-        ("ALTER TABLE t ADD n INT WITH (ONLINE = TRUE, CASCADE = TRUE);".to_owned(), "view joined"),
+        (replace(doubled, " WITH (CASCADE = TRUE, STATE = KEEP)"), "view counted"),
+        ("ALTER TABLE t ADD n INT WITH (CASCADE = TRUE);".to_owned(), "view joined"),
     ] {
         let why = refusal(&client, &sql).await;
         assert!(why.contains(&format!("nothing was changed, because {reader} cannot")), "{why}");
@@ -61,8 +67,11 @@ async fn all_readers_are_checked_first_and_none_loses_state_unasked() {
         warnings(&server.client("partial").await, &replace("id, 3 * v AS v FROM t", "")).await.concat();
     assert!(warned.contains("still used by queries b, counted;"), "{warned}");
     // The readers are bound to the new columns, even if they do not fit the current ones.
-    run(&client, &[&replace("id FROM t", ", CASCADE = FALSE"), "REFRESH VIEW b;", &replace("id FROM t", "")])
-        .await;
+    run(
+        &client,
+        &[&replace("id FROM t", " WITH (CASCADE = FALSE)"), "REFRESH VIEW b;", &replace("id FROM t", "")],
+    )
+    .await;
     let warned = warnings(&client, &replace(doubled, "")).await.concat();
     assert!(warned.contains("still used by query counted;"), "{warned}");
     assert_eq!(select(&client, "SELECT s, n FROM total, counted").await, json!([{"s": 20, "n": 1}]));
@@ -75,8 +84,7 @@ async fn a_cascade_reports_no_reader_that_it_has_refreshed_as_outdated() {
     run(&client, &STACK).await;
     assert_eq!(warnings(&client, &replace("id, 2 * v AS v FROM t", "")).await, [""; 0]);
     for name in ["a", "b"] {
-        let described =
-            format!("{:?}", client.execute_query(&format!("DESCRIBE QUERY {name};")).await.unwrap());
+        let described = result_of(&client, &format!("DESCRIBE QUERY {name};")).await.to_string();
         assert!(described.contains("notice") && !described.contains("still used by"), "{described}");
     }
     assert_eq!(select(&client, "SELECT s FROM total").await, json!([{"s": 20}]));
@@ -86,10 +94,11 @@ async fn a_cascade_reports_no_reader_that_it_has_refreshed_as_outdated() {
 async fn reads_get_the_previous_rows_until_the_rebuild_ends() {
     let server = with_closed_gate().await;
     let (client, narrow) = (server.client(ADMIN).await, server.client("narrow").await);
-    run(&client, &[&replace("id, 5 AS v FROM gate", ", CASCADE = FALSE")]).await;
+    run(&client, &[&replace("id, 5 AS v FROM gate", " WITH (CASCADE = FALSE)")]).await;
     // A further replacement keeps the rows from before the first.
-    let warned =
-        warnings(&client, &replace("id, id AS v, 7 AS w FROM gate", ", CASCADE = FALSE")).await.concat();
+    let warned = warnings(&client, &replace("id, id AS v, 7 AS w FROM gate", " WITH (CASCADE = FALSE)"))
+        .await
+        .concat();
     assert!(warned.contains("the view is being rebuilt"), "{warned}");
     let previous = async {
         let mut body = server.http(ADMIN, "POST /v1/sql", "SELECT * FROM a").await;
@@ -103,7 +112,7 @@ async fn reads_get_the_previous_rows_until_the_rebuild_ends() {
         select(&narrow, "SELECT id FROM a"),
         select(&client, "SELECT w FROM a"),
         select(&client, "SELECT a.* FROM a, total"),
-        server.http(ADMIN, "POST /v1/sql", "INSERT INTO t SELECT id + 5, v FROM a WITH (STRICT = TRUE)"),
+        server.http(ADMIN, "POST /v1/sql", "INSERT INTO t SELECT id + 5, v FROM a"),
         previous,
     );
     assert_eq!(
@@ -124,7 +133,7 @@ async fn a_cascade_finishes_after_its_statement_is_cancelled() {
         assert_warns(&read_warnings(&client, "total").await, "the server is refreshing view");
     };
     tokio::select! {
-        reply = client.execute_query(&sql) => panic!("the statement has not waited: {reply:?}"),
+        reply = client.execute(&sql, ()) => panic!("the statement has not waited: {reply:?}"),
         () = meanwhile => server.set_tokens(WITH_GATE),
     }
     logged("an interrupted cascade has ended").await;

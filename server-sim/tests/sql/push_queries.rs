@@ -40,7 +40,7 @@ pub async fn push_queries(server: &Server) -> u32 {
 async fn a_reader_runs_a_push_query_that_no_other_token_sees() {
     let server = Server::start("board read:orders\n");
     let (admin, reader) = (server.client(ADMIN).await, server.client("board").await);
-    admin.execute_query("CREATE STREAM orders;").await.unwrap();
+    admin.execute("CREATE STREAM orders;", ()).await.unwrap();
     let mut rows = reader.query("SELECT n FROM orders WHERE n < 100 EMIT CHANGES;").await.unwrap();
     append(&admin, "orders", 0..3).await;
     expect(&mut rows, 0..3).await;
@@ -70,7 +70,7 @@ async fn a_reader_runs_a_push_query_that_no_other_token_sees() {
 async fn closing_the_client_removes_dropped_and_cancelled_queries() {
     let server = Server::start("");
     let (admin, client) = (server.client(ADMIN).await, server.client(ADMIN).await);
-    admin.execute_query("CREATE STREAM orders;").await.unwrap();
+    admin.execute("CREATE STREAM orders;", ()).await.unwrap();
     let open = client.query("SELECT n FROM orders").await.unwrap();
     for round in 0..40 {
         drop(timeout(Duration::from_micros(round * 500), client.query("SELECT n FROM orders")).await);
@@ -140,8 +140,8 @@ mod system {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn rows_continue_and_the_query_is_removed_after_any_node_fails() {
         let folder = TempDir::new().unwrap();
-        let (data_dir, sql) = (folder.path().to_owned(), Some(Arc::new(hstream_sql::Sql) as _));
-        let config = NodeConfig { port: 0, internal_port: 0, data_dir, sql, ..NodeConfig::default() };
+        let data_dir = folder.path().to_owned();
+        let config = NodeConfig { port: 0, internal_port: 0, data_dir, ..NodeConfig::default() };
         let cluster = TestCluster::builder().config(config).auto_init(true).nodes(3).start().await.unwrap();
         let client = Client::connect(&cluster.url()).await.unwrap();
         client.create_stream("orders", StreamOptions::new().shard_count(1)).await.unwrap();

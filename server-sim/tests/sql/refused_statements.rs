@@ -51,8 +51,8 @@ async fn a_query_that_lost_its_correlation_is_aborted_until_it_is_replaced() {
     let corrected = "SELECT k, MAX(v) AS v FROM t GROUP BY k";
     let statements = [
         "DROP VIEW dropped;",
-        &format!("CREATE OR REPLACE VIEW rebuilt AS {corrected} WITH (START = EARLIEST);"),
-        &format!("CREATE OR REPLACE VIEW continued AS {corrected};"),
+        &format!("CREATE OR REPLACE VIEW rebuilt AS {corrected};"),
+        &format!("CREATE OR REPLACE VIEW continued AS {corrected} WITH (START = LATEST, STATE = WARN);"),
         "INSERT INTO t (k, v) VALUES (1, 2);",
     ];
     run(&client, &statements).await;

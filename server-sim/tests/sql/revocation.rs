@@ -1,5 +1,6 @@
 //! Tests of queries, connectors and open calls when the token file changes.
 
+use crate::sql::lifecycle::result_of;
 use crate::sql::with_tokens::{ADMIN, Body, Server};
 use crate::sql::{TIMEOUT, results};
 use hstream_testkit::eventually;
@@ -73,7 +74,7 @@ async fn create_tasks(server: &Server, client: &Client) {
         "CREATE VIEW totals AS SELECT n, COUNT(*) AS orders FROM orders GROUP BY n;",
         &server.create_sink("export", "orders"),
     ] {
-        client.execute_query(sql).await.unwrap();
+        client.execute(sql, ()).await.unwrap();
     }
 }
 
@@ -90,13 +91,13 @@ async fn tasks_reach(server: &Server, admin: &Client, orders: usize) {
         (written(server, admin).await == (orders, orders)).then_some(())
     })
     .await;
-    assert_eq!(admin.execute_view_query("SELECT * FROM totals;").await.unwrap().len(), orders);
+    assert_eq!(result_of(admin, "SELECT * FROM totals;").await.as_array().unwrap().len(), orders);
 }
 
 /// Waits until both queries and the sink report this reason.
 async fn tasks_say(admin: &Client, reason: &str) {
     eventually(&format!("the tasks say {reason:?}"), TIMEOUT, async || {
-        let queries = Value::from(admin.execute_query("SHOW QUERIES;").await.unwrap()).to_string();
+        let queries = result_of(admin, "SHOW QUERIES;").await.to_string();
         let sink = admin.get_connector("export").await.unwrap().docker_status;
         (queries.matches(reason).count() == 2 && sink.contains(reason)).then_some(())
     })
@@ -113,7 +114,7 @@ async fn until_accepted(server: &Server, token: &str) {
 async fn revoking_a_right_stops_work_and_restoring_it_resumes_tasks() {
     let server = Server::start(&format!("team name=c {GRANTED}\n"));
     let (admin, client) = (server.client(ADMIN).await, server.client("team").await);
-    admin.execute_query("CREATE STREAM orders;").await.unwrap();
+    admin.execute("CREATE STREAM orders;", ()).await.unwrap();
     create_tasks(&server, &client).await;
     let mut readers = Readers::open(&server, &client, "team").await;
     let unaffected = client.stream_reader("copy").open().await.unwrap();
@@ -154,7 +155,7 @@ async fn revoking_a_right_stops_work_and_restoring_it_resumes_tasks() {
 async fn work_survives_token_replacement_and_stops_when_its_name_is_removed() {
     let server = Server::start(&format!("first name=c {GRANTED}\n"));
     let (admin, client) = (server.client(ADMIN).await, server.client("first").await);
-    admin.execute_query("CREATE STREAM orders;").await.unwrap();
+    admin.execute("CREATE STREAM orders;", ()).await.unwrap();
     create_tasks(&server, &client).await;
     let mut readers = Readers::open(&server, &client, "first").await;
     append(&admin, 1).await;
@@ -187,7 +188,7 @@ async fn tasks_and_reads_of_an_unrestricted_token_survive_token_rotation() {
     };
     let client = Client::builder().url(server.url()).token_provider(provider).connect().await.unwrap();
     let admin = server.client(ADMIN).await;
-    admin.execute_query("CREATE STREAM orders;").await.unwrap();
+    admin.execute("CREATE STREAM orders;", ()).await.unwrap();
     create_tasks(&server, &client).await;
     let mut rows = client.query("SELECT n FROM orders").await.unwrap();
     let reader = client.stream_reader("orders").open().await.unwrap();

@@ -3,11 +3,12 @@
 use crate::sql::TIMEOUT;
 use crate::sql::large_views::{start_cluster, through_another_node};
 use crate::sql::results::all;
+use crate::sql::unary_calls::{UnaryCalls, plain};
 use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_server::limits::Limits;
 use hstream_testkit::eventually;
 use hstreamdb::{
-    Client, DeleteStreamOptions, Error, ErrorKind, Offset, Parameters, Record, RecordBatch, Rows, plain_row,
+    Client, DeleteStreamOptions, Error, ErrorKind, Offset, Parameters, Record, RecordBatch, Rows,
 };
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::api::{
@@ -18,13 +19,14 @@ use serde_json::{Value, json};
 use std::ops::Range;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tempfile::TempDir;
+use tonic::Code;
 
 /// With [`WIDE`] bytes each, this many records exceed the buffers of the server and the client, and a unary response.
 const MANY: u64 = 12_000;
 const WIDE: usize = 4096;
 
 async fn run(client: &Client, sql: &str) {
-    client.execute_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+    client.execute(sql, ()).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
 }
 
 async fn select(client: &Client, sql: &str) -> Rows {
@@ -100,9 +102,12 @@ async fn every_call_reads_stored_rows_in_order_of_append_time() {
     assert_eq!((all(&mut rows).await, rows.is_push()), (expected.clone(), false));
     let (warnings, progress) = (rows.warnings(), rows.progress().unwrap());
     assert_eq!((warnings.len(), warnings[0].rows, progress.records, progress.total_records), (1, 1, 10, 10));
-    let unary =
-        client.execute_query(sql).await.unwrap().into_iter().map(|row| plain_row(row)["SELECTVIEW"].clone());
-    assert_eq!(Value::from_iter(unary), expected);
+    let unary = UnaryCalls::connect(&server.url()).await;
+    let wrapped = plain(unary.execute_query(sql).await.unwrap());
+    assert_eq!(
+        Value::from_iter(wrapped.as_array().unwrap().iter().map(|row| row["SELECTVIEW"].clone())),
+        expected
+    );
     let mut response = server.http(ADMIN, "POST /v1/sql", sql).await;
     assert!(response.header("hstream-warnings").unwrap().contains(&warnings[0].reason));
     assert_eq!(serde_json::from_str::<Value>(&response.rest().await).unwrap(), expected);
@@ -110,7 +115,7 @@ async fn every_call_reads_stored_rows_in_order_of_append_time() {
     let listed: Value =
         serde_json::from_str(&server.post_json(ADMIN, "/v1/sql", &body).await.rest().await).unwrap();
     assert_eq!(listed, json!([{"warnings": warnings}]));
-    assert_eq!(client.execute_view_query(sql).await.unwrap_err().kind(), ErrorKind::NotFound);
+    assert_eq!(unary.execute_view_query(sql).await.unwrap_err().code(), Code::NotFound);
 
     let mut rows = select(&client, "SELECT * FROM s").await;
     assert_eq!(
@@ -214,8 +219,8 @@ async fn a_large_scan_streams_ends_at_its_tail_and_stops_with_its_caller() {
 
     let (first, read) = scan(&client, "SELECT n FROM s LIMIT 2").await;
     assert!(first == json!([{"n": 0}, {"n": 1}]) && read <= 400, "{first} after {read} records");
-    let error = client.execute_query("SELECT * FROM s").await.unwrap_err();
-    assert!(error.to_string().contains("exceeds 30 MiB"), "{error}");
+    let error = UnaryCalls::connect(&server.url()).await.execute_query("SELECT * FROM s").await.unwrap_err();
+    assert!(error.message().contains("exceeds 30 MiB"), "{error}");
     let text =
         server.http(ADMIN, "POST /v1/sql", "SELECT n, LEFT(text, 99) AS text FROM s").await.rest().await;
     assert_eq!(serde_json::from_str::<Vec<Value>>(&text).unwrap().len() as u64, MANY);

@@ -1,10 +1,11 @@
 //! Tests of the columns that statements and stored queries get for the names in their text.
 
-use crate::sql::lifecycle::{read, refusal, run};
+use crate::sql::lifecycle::{outcome, read, refusal, run};
+use crate::sql::unary_calls::{UnaryCalls, plain};
 use crate::sql::with_tokens::{ADMIN, Server};
 use crate::sql::{TIMEOUT, start};
 use hstream_testkit::Port;
-use hstreamdb::{Client, Parameters, plain_row};
+use hstreamdb::{Client, Parameters};
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::api::{CreateQueryWithNamespaceRequest, ExecuteViewQueryWithNamespaceRequest};
 use serde_json::{Value, json};
@@ -22,10 +23,20 @@ pub(crate) async fn select(client: &Client, sql: &str) -> Value {
     all.into()
 }
 
+/// Returns the rows and the warnings of a statement, or its error, as text.
+pub(crate) async fn answer(client: &Client, sql: &str) -> String {
+    match client.execute(sql, ()).await {
+        Ok(rows) => {
+            let warnings = String::from_iter(rows.warnings().into_iter().map(|warning| warning.message));
+            format!("{}{warnings}", Value::from(rows.all().await.unwrap()))
+        }
+        Err(error) => error.to_string(),
+    }
+}
+
 /// Runs a statement, and returns its warnings.
 pub(crate) async fn warnings(client: &Client, sql: &str) -> Vec<String> {
-    let rows = client.execute_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
-    rows.iter().filter_map(|row| Some(row.get("warning")?.as_str()?.to_owned())).collect()
+    outcome(client, sql).await.1
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -35,8 +46,8 @@ async fn every_kind_of_call_knows_the_declared_columns() {
     run(&client, &["CREATE STREAM s (n BIGINT);", "INSERT INTO s (N) VALUES (7);"]).await;
     let (half, expected) = ("SELECT N / 2 AS half FROM s", json!({"half": 3}));
     assert_eq!(select(&client, half).await, json!([expected]));
-    let unary = client.execute_query(half).await.unwrap().remove(0);
-    assert_eq!(plain_row(unary["SELECTVIEW"].as_object().unwrap().clone())["half"], 3);
+    let unary = UnaryCalls::connect(&server.url()).await.execute_query(half).await.unwrap();
+    assert_eq!(plain(unary), json!([{"SELECTVIEW": expected}]));
     let rest = server.http(ADMIN, "POST /v1/sql", half).await.rest().await;
     assert_eq!(serde_json::from_str::<Value>(&rest).unwrap(), json!([expected]));
     let push = format!("{half} EMIT CHANGES WITH (START = EARLIEST)");
@@ -98,8 +109,8 @@ async fn errors_reveal_no_columns_to_a_token_that_may_not_see_them() {
             let refused = refusal(&guest, &sql).await;
             assert!(refused.contains("may not") && !refused.contains("salary"), "{sql}: {refused}");
         }
-        let explained = guest.execute_query(&format!("EXPLAIN {typo} EMIT CHANGES")).await;
-        assert!(!format!("{explained:?}").contains("salary"), "{explained:?}");
+        let explained = answer(&guest, &format!("EXPLAIN {typo} EMIT CHANGES")).await;
+        assert!(!explained.contains("salary"), "{explained}");
     }
 }
 

@@ -1,6 +1,7 @@
 //! Tests every SQL statement against every right. A new kind of statement does not compile until `kinds!`
 //! lists it, and then fails until [`cases`] gives the rights that it requires.
 
+use crate::sql::lifecycle::result_of;
 use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_query::engine::{Command, Context, Dialect, Engine as _, Kind, Statement};
 use hstreamdb::{Client, ErrorKind};
@@ -213,7 +214,7 @@ async fn is_served(client: &Client, sql: &str, scene: usize) -> bool {
             Ok(rows) => rows.close().await.map(|()| Vec::new()),
             Err(error) => Err(error),
         },
-        false => client.execute_query(sql).await,
+        false => async { client.execute(sql, ()).await?.all().await }.await,
     };
     match outcome {
         Ok(rows) if sql.starts_with("SHOW") && !sql.starts_with("SHOW CREATE") => {
@@ -264,7 +265,7 @@ async fn each_statement_takes_exactly_its_rights() {
         if prepared.replace(*scene) != Some(*scene) {
             before = None;
             for sql in case.setup.iter().map(|sql| text(&server, sql, *scene)) {
-                admin.execute_query(&sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+                admin.execute(&sql, ()).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
             }
         }
         let (sql, client) = (text(&server, case.sql, *scene), server.client(&format!("token{number}")).await);
@@ -293,11 +294,10 @@ async fn the_reason_for_a_dropped_row_is_shown_only_to_readers_of_its_stream() {
         // This read waits until the view contains the row.
         "SELECT * FROM v;",
     ] {
-        admin.execute_query(sql).await.unwrap();
+        admin.execute(sql, ()).await.unwrap();
     }
     for (token, sees_row) in [("reader", true), ("monitor", false)] {
-        let shown =
-            Value::from(server.client(token).await.execute_query("SHOW QUERIES;").await.unwrap()).to_string();
+        let shown = result_of(&server.client(token).await, "SHOW QUERIES;").await.to_string();
         let over_http = server.http(token, "GET /v1/queries/v", "").await.rest().await;
         let in_console = server.http(token, "GET /console/queries/v", "").await.rest().await;
         for answer in [shown, over_http, in_console] {

@@ -15,10 +15,8 @@ use std::sync::Arc;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
-const TABLE: [&str; 2] = [
-    "CREATE TABLE t (id BIGINT PRIMARY KEY, n BIGINT);",
-    "INSERT INTO t (id, n) VALUES (1, 10), (2, 20), (1, 11);",
-];
+const TABLE: [&str; 2] =
+    ["CREATE TABLE t (id BIGINT PRIMARY KEY, n BIGINT);", "INSERT INTO t (id, n) VALUES (1, 11), (2, 20);"];
 
 pub(crate) async fn expect_refusal(client: &Client, sql: &str, text: &str) {
     let refused = refusal(client, sql).await;
@@ -54,7 +52,7 @@ async fn a_table_is_dropped_only_as_a_whole_and_its_name_starts_empty_again() {
     run(&client, &["CREATE STREAM s;", "CREATE VIEW v AS SELECT COUNT(*) AS c FROM t;"]).await;
     run(&client, &["CREATE TABLE IF NOT EXISTS t (id BIGINT PRIMARY KEY);"]).await;
     for (sql, text) in [
-        (TABLE[0], "t is a table"),
+        ("CREATE TABLE t (id BIGINT PRIMARY KEY) WITH (IF_NOT_EXISTS = FALSE);", "t is a table"),
         ("CREATE OR REPLACE VIEW t AS SELECT COUNT(*) FROM s;", "t is a table"),
         ("CREATE STREAM t AS SELECT * FROM s;", "t is a table"),
         ("CREATE TABLE IF NOT EXISTS s (id BIGINT PRIMARY KEY);", "s is a stream"),
@@ -126,7 +124,7 @@ async fn views_equal_their_select_after_columns_are_added_widened_and_dropped() 
     assert_eq!(warnings(&client, widen).await, [""; 0]);
     assert_eq!(read(&client, "w").await.unwrap(), json!([{"low": 6.5}]));
 
-    run(&client, &["UPDATE t SET n = 1 / (n - n) WHERE id = 1"]).await;
+    run(&client, &["UPDATE t SET n = 1 / (n - n) WHERE id = 1 WITH (WAIT = FALSE)"]).await;
     assert_warns(&read_warnings(&client, "t").await, "ALTER TABLE t CLEAR WARNINGS");
     run(&client, &["ALTER TABLE t CLEAR WARNINGS"]).await;
     assert_eq!([read_warnings(&client, "t").await, read_warnings(&client, "w").await].concat(), [""; 0]);
@@ -146,7 +144,7 @@ async fn a_select_fills_a_table_once_or_continuously() {
         .await;
     run(&client, &["INSERT INTO mirror SELECT id FROM t WITH (CHANGE_COLUMN = 'op')"]).await;
     for (sql, mirrored) in [
-        ("INSERT INTO backup SELECT * FROM t WITH (WAIT = TRUE)", json!([{"id": 1}, {"id": 2}])),
+        ("INSERT INTO backup SELECT * FROM t", json!([{"id": 1}, {"id": 2}])),
         ("DELETE FROM t WHERE EXISTS (SELECT 1 FROM backup WHERE a = t.id AND b > 15)", json!([{"id": 1}])),
     ] {
         run(&client, &[sql]).await;
@@ -157,7 +155,6 @@ async fn a_select_fills_a_table_once_or_continuously() {
 
     run(&client, &["CREATE STREAM s", "INSERT INTO s (id, email) VALUES (1, 'a')"]).await;
     for (sql, text) in [
-        ("INSERT INTO mirror SELECT id FROM s", "ignores the records that were already in s"),
         ("CREATE TABLE f (id INT PRIMARY KEY, emial TEXT) FROM s", "did you mean email"),
         ("ALTER TABLE f ADD COLUMN email TEXT", "until their next change"),
         ("INSERT INTO s SELECT id FROM t WITH (CHANGE_COLUMN = 'op')", "keeps the deleted rows"),
@@ -180,7 +177,7 @@ async fn the_rights_to_a_table_are_those_to_its_name() {
         assert_eq!(read(&feed, name).await.unwrap_err().kind(), ErrorKind::PermissionDenied);
     }
     for sql in ["DROP TABLE t;", "ALTER TABLE t ADD COLUMN m BIGINT;", "SELECT * FROM changes;"] {
-        assert_eq!(board.execute_query(sql).await.unwrap_err().kind(), ErrorKind::PermissionDenied, "{sql}");
+        assert_eq!(board.execute(sql, ()).await.unwrap_err().kind(), ErrorKind::PermissionDenied, "{sql}");
     }
     expect_refusal(&admin, "DROP STREAM changes;", "run DROP TABLE t first").await;
 

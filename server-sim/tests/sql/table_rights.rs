@@ -3,27 +3,19 @@
 
 use crate::sql::TIMEOUT;
 use crate::sql::lifecycle::{read, refusal, run};
-use crate::sql::schemas::warnings;
+use crate::sql::schemas::{answer, warnings};
 use crate::sql::table_lifecycle::expect_refusal;
 use crate::sql::with_tokens::{ADMIN, Server};
 use hstream_testkit::eventually;
 use hstreamdb::{Client, ErrorKind};
-use serde_json::{Value, json};
+use serde_json::json;
 
 async fn expect_denied(client: &Client, sql: &str, text: &str) {
-    let error = client.execute_query(sql).await.expect_err(sql);
+    let error = client.execute(sql, ()).await.expect_err(sql);
     assert!(
         error.kind() == ErrorKind::PermissionDenied && error.to_string().contains(text),
         "{sql}: {error}"
     );
-}
-
-/// Returns the rows of a statement or its error, as text.
-async fn answer(client: &Client, sql: &str) -> String {
-    client
-        .execute_query(sql)
-        .await
-        .map_or_else(|error| error.to_string(), |rows| Value::from(rows).to_string())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

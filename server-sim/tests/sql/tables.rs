@@ -1,10 +1,10 @@
 //! Tests of tables against real servers: statements, concurrent updates, kills, removed records and reads by key.
 
-use crate::sql::lifecycle::{read, refusal, run, shown, trim_at};
+use crate::sql::lifecycle::{read, refusal, result_of, run, shown, trim_at};
 use crate::sql::schemas::warnings;
 use crate::sql::{TIMEOUT, results, start};
 use hstream_testkit::{Port, eventually, sample};
-use hstreamdb::{Client, Offset, Parameters, Record, plain_row};
+use hstreamdb::{Client, Offset, Parameters, Record, Row};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,7 +15,7 @@ async fn select(client: &Client, sql: &str, parameters: &str) -> Value {
     let mut rows = client.select(sql, &parameters).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
     let mut all = Vec::new();
     while let Some(row) = rows.next().await.unwrap() {
-        all.push(Value::Object(plain_row(row)));
+        all.push(Value::Object(row));
     }
     all.into()
 }
@@ -37,7 +37,7 @@ async fn rows_outlive_their_records_a_kill_and_changed_columns() {
     .await;
     let update = "UPDATE stock SET units = units - $1 WHERE sku = ANY($2) AND units >= $1";
     let parameters = Parameters::from_json(r#"[4, ["tea", "jam", "oil"]]"#).unwrap();
-    assert_eq!(client.execute_query_with(update, &parameters).await.unwrap().len(), 3);
+    assert_eq!(client.execute(update, &parameters).await.unwrap().row_count(), Some(1));
     assert!(
         refusal(&client, "INSERT INTO stock VALUES ('rye', 1), ('oat', 'many')")
             .await
@@ -92,12 +92,12 @@ async fn concurrent_updates_are_applied_once_across_kills() {
     )
     .await;
     let (acknowledged, is_done) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-    let writers = [1, 1, 2, 3].map(|id| {
+    let writers = [(1, true), (1, false), (2, true), (3, false)].map(|(id, waits)| {
+        let update = format!("UPDATE counters SET n = n + 1 WHERE id = {id} WITH (WAIT = {waits})");
         let (client, acknowledged, is_done) = (client.clone(), acknowledged.clone(), is_done.clone());
         tokio::spawn(async move {
             while !is_done.load(Ordering::Relaxed) {
-                let outcome =
-                    client.execute_query(&format!("UPDATE counters SET n = n + 1 WHERE id = {id}")).await;
+                let outcome = client.execute(&update, ()).await;
                 acknowledged.fetch_add(outcome.is_ok().into(), Ordering::Relaxed);
             }
         })
@@ -121,8 +121,9 @@ async fn concurrent_updates_are_applied_once_across_kills() {
     }
     // An update whose call a kill has cut may be stored or not, so the stream has the truth.
     let stored = results(&client, "counters").await;
-    let updates =
-        |id: u64| stored.iter().filter(|record| record.get("key").is_some_and(|key| key["id"] == id)).count();
+    // An update that waits stores the whole row, as the `INSERT` does. Any other has a `key`.
+    let id_of = |record: &Row| record.get("key").map_or_else(|| &record["id"], |key| &key["id"]).clone();
+    let updates = |id: u64| stored.iter().filter(|record| id_of(record) == id).count() - 1;
     let total = stored.len() - 3;
     assert!(total as u64 >= acknowledged.load(Ordering::Relaxed));
     assert_eq!(
@@ -176,7 +177,7 @@ async fn a_table_follows_the_changes_in_all_shards_of_a_stream() {
     let both = async || Some(results(&client, "behind").await).filter(|letters| letters.len() > 1);
     let letters = eventually("the follower's dead letters", TIMEOUT, both).await;
     assert_eq!(json!(letters), json!([{"id": 5, "n": 0, "extra": 1}, {"id": 6, "n": "six", "extra": 1}]));
-    let plan = client.execute_query("EXPLAIN CREATE VIEW v AS SELECT COUNT(*) AS n FROM t").await.unwrap();
+    let plan = result_of(&client, "EXPLAIN CREATE VIEW v AS SELECT COUNT(*) AS n FROM t").await;
     assert!(plan[0]["explain"].as_str().unwrap().contains("with the columns id,"), "{plan:?}");
 }
 
@@ -274,7 +275,8 @@ async fn views_warn_about_outdated_copies_until_they_are_replaced_in_order() {
     assert_warns(&read_warnings(&client, "w").await, order);
     assert!(shown(&client, "w").await["warnings"][0].as_str().unwrap().contains(order));
 
-    run(&client, &["CREATE OR REPLACE VIEW v AS SELECT SUM(n * 10)::INT AS n FROM t"]).await;
+    run(&client, &["CREATE OR REPLACE VIEW v AS SELECT SUM(n * 10)::INT AS n FROM t WITH (CASCADE = FALSE)"])
+        .await;
     assert_eq!(read_warnings(&client, "v").await, [""; 0]);
     assert_warns(
         &read_warnings(&client, "w").await,
@@ -330,8 +332,8 @@ async fn statements_warn_about_shared_names_and_kept_deletions() {
         ("CREATE VIEW s AS SELECT id, n FROM t", "s is both a stream and a view"),
         ("CREATE VIEW u AS SELECT SUM(n) AS n FROM s", "s is both a stream and a view"),
         ("CREATE STREAM v", "v is both a stream and a view"),
-        ("INSERT INTO mirror SELECT id, n FROM t", "stays in table mirror"),
-        ("CREATE TABLE IF NOT EXISTS t (id INT PRIMARY KEY)", "with other columns"),
+        ("INSERT INTO mirror SELECT id, n FROM t EMIT CHANGES", "stays in table mirror"),
+        ("CREATE TABLE IF NOT EXISTS t (id INT PRIMARY KEY)", "with another definition"),
         ("CREATE TABLE IF NOT EXISTS u (id INT PRIMARY KEY)", "exists as a view"),
     ] {
         assert_warns(&warnings(&client, sql).await, text);
@@ -352,11 +354,11 @@ async fn a_table_has_and_shows_the_retention_of_its_stream() {
     let server = start(folder.path(), 0);
     let client = Client::connect(&server.url()).await.unwrap();
     run(&client, &["CREATE TABLE t (id INT PRIMARY KEY) WITH (DURATION = UNLIMITED)"]).await;
-    assert_eq!(client.execute_query("SHOW CREATE TABLE t").await.unwrap().len(), 1);
+    assert_eq!(result_of(&client, "SHOW CREATE TABLE t").await.as_array().unwrap().len(), 1);
     assert_eq!(warnings(&client, "PAUSE QUERY t").await, [""; 0]);
     let alter = "ALTER STREAM t SET (DURATION = INTERVAL 3 DAY, RETENTION_BYTES = 5000);";
     run(&client, &[alter]).await;
-    assert_eq!(client.execute_query("SHOW CREATE TABLE t").await.unwrap()[1]["create_statement"], alter);
+    assert_eq!(result_of(&client, "SHOW CREATE TABLE t").await[1]["create_statement"], alter);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -375,7 +377,11 @@ async fn a_query_writes_all_changes_of_a_row_to_one_shard() {
     .await;
     for (group, changes) in [("a", 100), ("b", 300)] {
         let rows = Vec::from_iter((0..100).map(|id| format!("({id}, '{group}')"))).join(", ");
-        run(&client, &[&format!("INSERT INTO t VALUES {rows}")]).await;
+        run(
+            &client,
+            &[&format!("INSERT INTO t VALUES {rows} ON CONFLICT (id) DO UPDATE SET g = excluded.g")],
+        )
+        .await;
         let are_written = async || (results(&client, "o").await.len() == changes).then_some(());
         eventually("the changes are written", TIMEOUT, are_written).await;
         let counts = select(&client, "SELECT g, COUNT(*) AS n FROM o GROUP BY g", "[]").await;

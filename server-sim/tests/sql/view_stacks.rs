@@ -1,7 +1,7 @@
 //! Tests of views over views: their rows, failures, limits and status.
 
-use crate::sql::lifecycle::{read, refusal, run, shown};
-use crate::sql::schemas::select;
+use crate::sql::lifecycle::{read, refusal, result_of, run, shown};
+use crate::sql::schemas::{select, warnings};
 use crate::sql::tables::{assert_warns, read_warnings};
 use crate::sql::with_tokens::{ADMIN, Server};
 use hstreamdb::{Client, Record, StreamOptions};
@@ -40,10 +40,10 @@ async fn a_new_view_has_the_failed_rows_of_its_views_until_they_are_corrected() 
     let statements = [
         "CREATE TABLE t (id INT PRIMARY KEY, b INT)",
         "INSERT INTO t VALUES (1, 0), (2, 3)",
-        "CREATE VIEW low AS SELECT id, 6 / b AS q FROM t WITH (STRICT = TRUE)",
-        "CREATE VIEW lax AS SELECT SUM(q)::INT AS q FROM low",
-        "CREATE VIEW top AS SELECT q FROM lax WITH (STRICT = TRUE)",
-        "CREATE VIEW counted AS SELECT COUNT(id) AS n FROM low WITH (STRICT = TRUE)",
+        "CREATE VIEW low AS SELECT id, 6 / b AS q FROM t",
+        "CREATE VIEW lax AS SELECT SUM(q)::INT AS q FROM low WITH (STRICT = FALSE)",
+        "CREATE VIEW top AS SELECT q FROM lax",
+        "CREATE VIEW counted AS SELECT COUNT(id) AS n FROM low",
     ];
     run(&client, &statements).await;
     assert!(refusal(&client, "SELECT * FROM top").await.contains("division by zero"));
@@ -64,11 +64,7 @@ async fn a_view_repeats_the_warnings_of_views_over_streams() {
         ("field", "SUM(c)", "had the field c"),
         ("result", "1 / SUM(b)", "division by zero"),
     ] {
-        run(
-            &client,
-            &[&format!("CREATE VIEW {name}0 AS SELECT {value} AS q FROM s WITH (START = EARLIEST)")],
-        )
-        .await;
+        run(&client, &[&format!("CREATE VIEW {name}0 AS SELECT {value} AS q FROM s")]).await;
         for level in 1..3 {
             run(&client, &[&format!("CREATE VIEW {name}{level} AS SELECT q FROM {name}{}", level - 1)]).await;
             assert_warns(&read_warnings(&client, &format!("{name}{level}")).await, warning);
@@ -79,8 +75,8 @@ async fn a_view_repeats_the_warnings_of_views_over_streams() {
         assert_eq!(read_warnings(&client, view).await, [""; 0]);
     }
     run(&client, &["CREATE VIEW drawn AS SELECT SUM(RANDOM()) AS r FROM s"]).await;
-    let created = client.execute_query("CREATE VIEW copied AS SELECT r FROM drawn").await.unwrap();
-    assert!(json!(created).to_string().contains("its copy computes other values"), "{created:?}");
+    let created = warnings(&client, "CREATE VIEW copied AS SELECT r FROM drawn").await;
+    assert!(created.concat().contains("its copy computes other values"), "{created:?}");
 }
 
 mod extended {
@@ -114,8 +110,8 @@ mod extended {
             (1..status["heldBytes"].as_u64().unwrap() / 15).contains(&copy["heldBytes"].as_u64().unwrap()),
             "{status}"
         );
-        let plan = client.execute_query(&format!("EXPLAIN {}", union("x", "v", 1))).await.unwrap();
-        assert!(json!(plan).to_string().contains("includes its copies of base"), "{plan:?}");
+        let plan = result_of(&client, &format!("EXPLAIN {}", union("x", "v", 1))).await;
+        assert!(plan.to_string().contains("includes its copies of base"), "{plan:?}");
         for number in 0..5 {
             run(&client, &[&union(&format!("w{number}"), "v", 9)]).await;
         }

@@ -1,6 +1,7 @@
 //! Tests of continuous queries that read views or several streams: their rights, and changes to their sources.
 
-use crate::sql::lifecycle::{read, refusal, run, shown, trim, until_aborted};
+use crate::sql::lifecycle::{read, refusal, result_of, run, shown, trim, until_aborted};
+use crate::sql::schemas::warnings;
 use crate::sql::with_tokens::{ADMIN, Server};
 use crate::sql::{TIMEOUT, results};
 use hstream_testkit::eventually;
@@ -31,8 +32,7 @@ async fn order(client: &Client, n: u32) {
 
 /// Runs a statement and returns its warning.
 async fn warning(client: &Client, sql: &str) -> Option<String> {
-    let rows = client.execute_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
-    rows.iter().find_map(|row| Some(row.get("warning")?.as_str()?.to_owned()))
+    warnings(client, sql).await.into_iter().next()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -93,14 +93,9 @@ async fn query_and_its_view_read_a_shared_stream_from_separate_starts() {
     run(&client, &["PAUSE QUERY counts;"]).await;
     order(&client, 2).await;
     let select = "SELECT o.n, v.c FROM orders o JOIN counts v ON o.item = v.item";
-    run(&client, &[&format!("CREATE STREAM new AS {select};")]).await;
-    run(
-        &client,
-        &[&format!(
-            "CREATE VIEW old AS SELECT MAX(c) AS c, COUNT(*) AS n FROM ({select}) j WITH (START = EARLIEST);"
-        )],
-    )
-    .await;
+    run(&client, &[&format!("CREATE STREAM new AS {select} WITH (START = LATEST);")]).await;
+    run(&client, &[&format!("CREATE VIEW old AS SELECT MAX(c) AS c, COUNT(*) AS n FROM ({select}) j;")])
+        .await;
     order(&client, 3).await;
     expect(&client, "new", json!([{"n": 3, "c": 3}])).await;
     assert_eq!(read(&client, "old").await.unwrap(), json!([{"c": 3, "n": 3}]));
@@ -145,12 +140,15 @@ async fn readers_keep_the_definition_of_a_replaced_view_and_prevent_its_deletion
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_changed_pipeline_over_one_stream_discards_its_state() {
+async fn a_changed_pipeline_over_one_stream_discards_its_state_with_state_warn() {
     let server = Server::start("");
     let client = server.client(ADMIN).await;
     let view = |column: &str| {
         let groups = format!("SELECT {column}, COUNT(*) AS c FROM orders GROUP BY {column}");
-        format!("CREATE OR REPLACE VIEW v AS SELECT COUNT(*) AS kinds, SUM(c) AS c FROM ({groups}) g;")
+        let options = "START = LATEST, STATE = WARN";
+        format!(
+            "CREATE OR REPLACE VIEW v AS SELECT COUNT(*) AS kinds, SUM(c) AS c FROM ({groups}) g WITH ({options});"
+        )
     };
     run(&client, &["CREATE STREAM orders;", &view("item")]).await;
     order(&client, 1).await;
@@ -208,7 +206,7 @@ async fn views_nest_but_form_no_cycle() {
     assert_eq!(read(&client, "top").await.unwrap(), json!([{"items": 2}]));
     run(&client, &["INSERT INTO changes (item, price) VALUES ('jam', 3);"]).await;
     assert_eq!(read(&client, "top").await.unwrap(), json!([{"items": 1}]));
-    let described = client.execute_query("DESCRIBE top;").await.unwrap();
+    let described = result_of(&client, "DESCRIBE top;").await;
     assert_eq!(described[0]["description"]["columns"][0]["name"], "items");
 
     for (sql, error) in [
@@ -273,13 +271,13 @@ async fn a_query_needs_the_right_to_read_every_stream_behind_its_views() {
     let (create, push) = (format!("CREATE {PRICED};"), "SELECT * FROM prices EMIT CHANGES");
     let explain = "EXPLAIN SELECT o.n FROM orders o JOIN prices p ON o.item = p.item;";
     for (client, sql) in [(&app, &create[..]), (&app, explain), (&other, &create[..])] {
-        assert_eq!(client.execute_query(sql).await.expect_err(sql).kind(), ErrorKind::PermissionDenied);
+        assert_eq!(client.execute(sql, ()).await.expect_err(sql).kind(), ErrorKind::PermissionDenied);
     }
     assert_eq!(app.query(push).await.unwrap_err().kind(), ErrorKind::PermissionDenied);
     assert!(server.try_http("app-token", "POST /v1/sql", push).await.is_err_and(|why| why.contains(" 403 ")));
 
     server.set_tokens(&token("orders,changes"));
-    eventually("the query is created", TIMEOUT, async || app.execute_query(&create).await.ok()).await;
+    eventually("the query is created", TIMEOUT, async || app.execute(&create, ()).await.ok()).await;
     run(&app, &[explain]).await;
     let mut transient = server.http("app-token", "POST /v1/sql", push).await;
     assert!(transient.line().await.unwrap().contains("tea"));

@@ -3,8 +3,8 @@
 
 pub mod clock;
 pub mod consumer;
-pub mod edition;
 pub mod fetch;
+pub mod management;
 pub mod python;
 pub mod request;
 pub mod subscribing;

@@ -1,8 +1,7 @@
 //! Tests of delivery reports through a relaying node of the earlier release.
 
 use crate::support::{connect, poll};
-use crate::upgrade::release::preceding_server;
-use crate::upgrade::{DEADLINE, seats};
+use crate::upgrade::{DEADLINE, preceding_server, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{RpcProxy, server_binary};
 use hstreamdb::{Client, ReceivedBatch, Record, StartFrom, StreamOptions, SubscriptionOptions};

@@ -1,23 +1,17 @@
 //! Tests that cancelled jobs, indexes and replaced views continue with the state that another release has stored.
 
-use crate::upgrade::DEADLINE;
 use crate::upgrade::queries::until_all_run;
-use crate::upgrade::release::{Feature, old_server_with, preceding_server};
 use crate::upgrade::stored_state::{client_of, start, view};
 use crate::upgrade::tables::cluster_with_connectors;
+use crate::upgrade::{DEADLINE, preceding_server, run};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Store, eventually, server_binary};
-use hstreamdb::{Client, Offset, QueueOptions, Record, plain_row};
-use serde_json::{Value, json};
-use std::process::Command;
+use hstreamdb::{Client, Offset, QueueOptions, Record};
+use serde_json::json;
 
 /// Runs in rounds. Each checks what the one before has left.
 struct Service {
     rounds: u64,
-}
-
-async fn run(client: &Client, sql: &str) -> String {
-    format!("{:?}", client.execute_query(sql).await.expect(sql))
 }
 
 /// The view `scaled` has another factor in each round.
@@ -99,18 +93,16 @@ impl Service {
 
     async fn read_by_index(&self, client: &Client) {
         let select = format!("SELECT id FROM stock WHERE n = {};", self.rounds);
-        let plan = run(client, &format!("EXPLAIN {select}")).await;
+        let plan = json!(run(client, &format!("EXPLAIN {select}")).await).to_string();
         assert!(plan.contains("by_n"), "{plan}");
-        let rows = client.execute_view_query(&select).await.unwrap();
-        let rows = Vec::from_iter(rows.into_iter().map(|row| Value::from(plain_row(row))));
-        assert_eq!(rows, [json!({"id": self.rounds})]);
+        assert_eq!(json!(run(client, &select).await), json!([{"id": self.rounds}]));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn they_survive_upgrade_and_rollback_with_a_stop_on_both_stores() {
-    let old = old_server_with(&[Feature::Cancellations]).await;
+    let old = preceding_server();
     let new = server_binary();
     let folder = tempfile::tempdir().unwrap();
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
@@ -123,26 +115,6 @@ async fn they_survive_upgrade_and_rollback_with_a_stop_on_both_stores() {
             service.round(server.port()).await;
         }
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn they_are_restored_from_a_backup_of_the_earlier_release() {
-    let old = old_server_with(&[Feature::Cancellations]).await;
-    let new = server_binary();
-    let folder = tempfile::tempdir().unwrap();
-    let [data, backup, restored] = ["data", "backup", "restored"].map(|name| folder.path().join(name));
-    let server = start(&old, &data, Store::Embedded);
-    let mut service = Service::start(server.port()).await;
-    server.stop().unwrap();
-    for (program, command, directory) in [(&old, "backup", &data), (&new, "restore", &restored)] {
-        let output =
-            Command::new(program).arg(command).arg(&backup).arg("--data-dir").arg(directory).output();
-        let output = output.unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    }
-    let server = start(&new, &restored, Store::Embedded);
-    service.round(server.port()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,6 @@
 //! A running cluster changes to TLS between nodes, one node at a time.
 
-use super::release::preceding_server;
-use super::{DEADLINE, NodeSlot, append_on, consume_on, seats};
+use super::{DEADLINE, NodeSlot, append_on, consume_on, preceding_server, seats};
 use crate::program::configurations::credentials::file_for;
 use crate::support::request::ask;
 use crate::support::{connect, poll};

@@ -1,49 +1,10 @@
-//! Tests of the client's management calls with a server that lacks some of them.
+//! Tests of management calls that ask every node.
 
-use crate::support::fetch::subscription;
-use crate::support::{append, connect, create, poll};
+use crate::support::poll;
 use crate::upgrade::queries::until_all_run;
-use crate::upgrade::release::{Feature, old_server_that, preceding_server};
-use crate::upgrade::seats;
-use crate::upgrade::stored_state::{client_of, start};
+use crate::upgrade::{preceding_server, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
-use hstream_testkit::{RpcProxy, Store, server_binary};
-use hstreamdb::{AlterStreamOptions, Offset};
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn client_falls_back_to_admin_commands() {
-    // Releases with tables have the management RPCs.
-    let old = old_server_that(&[Feature::WorkQueues], &[Feature::Tables]).await;
-    let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let server = start(&old, folder.path(), Store::At(nats.store_url("older")));
-    let (mut wire, client) = (connect(server.port()).await, client_of(server.port()).await);
-    let shard = create(&mut wire, "s", 1).await[0];
-    create(&mut wire, "dead", 1).await;
-    append(&mut wire, shard, "a").await;
-    append(&mut wire, shard, "b").await;
-    wire.create_subscription(subscription("sub", "s", 600)).await.unwrap();
-    for change in [
-        "policy sub --max-deliveries 3 --dead-letter-stream dead",
-        "queue sub --backoff-base-ms 5 --backoff-max-ms 50",
-    ] {
-        client.admin_command(&format!("server sub {change}")).await.unwrap();
-    }
-
-    client.seek_subscription("sub", Offset::Latest, false).await.unwrap();
-    assert_eq!(client.subscription_lag("sub").await.unwrap().records, 0);
-    client.seek_subscription("sub", Offset::Earliest, false).await.unwrap();
-    assert_eq!(client.subscription_lag("sub").await.unwrap().records, 2);
-    assert_eq!(client.redrive_subscription("sub").await.unwrap(), 0);
-    assert_eq!(client.subscription_policy("sub").await.unwrap().backoff_max_ms, 50);
-    let listed = serde_json::Value::from(client.call("list_subscriptions", []).await.unwrap());
-    assert_eq!(listed[0]["policy"]["max_deliveries"], 3);
-    let limited = client.alter_stream("s", AlterStreamOptions::new().retention_bytes(1 << 30)).await.unwrap();
-    let storage = client.stream_storage("s").await.unwrap();
-    assert_eq!((limited.retention_bytes, storage.retention_bytes, storage.records), (1 << 30, 1 << 30, 2));
-    assert_eq!(client.raise_replicas(None, None).await.unwrap(), []);
-    assert_eq!(client.replica_notices().await.unwrap(), [""; 0]);
-}
+use hstream_testkit::{RpcProxy, server_binary};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]

@@ -1,48 +1,37 @@
-//! Upgrade tests: nodes of an earlier release and of this one on the same data. `dev/upgrade.sh` builds the
-//! older servers and runs these tests with each in `HSTREAM_OLD_SERVER`. Only the preceding release shares a cluster
-//! with this one.
+//! Upgrade tests: nodes of the preceding release and of this one, in one cluster and on the same data. `dev/upgrade.sh`
+//! builds that release and runs these tests with its server in `HSTREAM_OLD_SERVER`. `tests/stored_data` in the
+//! repository's root covers the data of all releases.
 
-mod annotations;
 mod attempts;
 mod cancellations_and_indexes;
-mod corrections;
-mod editions;
+mod defaults;
 mod internal_tls;
 mod management;
-#[cfg(target_os = "linux")]
-mod manifests;
-mod moving;
 mod named_producers;
-mod older_releases;
 mod planner_features;
-mod plans;
 mod queries;
 mod queues_and_mirrors;
-mod release;
-mod replacements;
 mod retention;
 mod stored_state;
-mod table_logs;
 mod tables;
-mod time_zones;
 mod views;
-mod work_queues;
 
 use crate::support::consumer::fetch_request;
 use crate::support::fetch::subscription;
-use crate::support::{append, batch, connect, payloads, poll, read_all, record, shards};
+use crate::support::{batch, connect, payloads, poll, read_all, record, shards};
 use futures::StreamExt as _;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, server_binary};
-use hstreamdb::{Client, Consumer, ReceivedBatch, Record, StartFrom, StreamOptions, SubscriptionOptions};
+use hstreamdb::{
+    Client, Consumer, ReceivedBatch, Record, Row, StartFrom, StreamOptions, SubscriptionOptions,
+};
 use hstreamdb_proto::api::h_stream_api_client::HStreamApiClient;
 use hstreamdb_proto::api::{
     AppendRequest, CheckSubscriptionExistRequest, ListShardsRequest, LookupSubscriptionRequest, NodeState,
-    RecordId, Stream,
+    Stream,
 };
-use release::{old_server, preceding_server};
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -53,6 +42,18 @@ use tonic::transport::Channel;
 const DEADLINE: Duration = hstream_testkit::HANG_TIMEOUT;
 /// Minimum number of records appended under each mix of releases.
 const MIN_RECORDS: usize = 20;
+
+fn preceding_server() -> PathBuf {
+    std::env::var_os("HSTREAM_OLD_SERVER").expect("dev/upgrade.sh sets HSTREAM_OLD_SERVER").into()
+}
+
+async fn try_run(client: &Client, sql: &str) -> hstreamdb::Result<Vec<Row>> {
+    client.execute(sql, ()).await?.all().await
+}
+
+async fn run(client: &Client, sql: &str) -> Vec<Row> {
+    try_run(client, sql).await.expect(sql)
+}
 
 /// A node that keeps its ports across releases.
 struct NodeSlot {
@@ -98,13 +99,6 @@ fn seats(nats: &Nats, logs: &Path) -> Vec<NodeSlot> {
         NodeSlot { options, _ports: ports, process: None }
     };
     ports.into_iter().enumerate().map(seat).collect()
-}
-
-/// Returns the only node of a store on NATS, so that each replacement is an upgrade with a stop.
-fn single_seat(nats: &Nats, logs: &Path) -> NodeSlot {
-    let mut seat = seats(nats, logs).remove(0);
-    seat.options.flags.clear();
-    seat
 }
 
 /// Appends consecutive numbers until `stop` is set, and counts them in `appended`.
@@ -287,69 +281,4 @@ async fn nodes_of_both_releases_forward_consumers_to_each_other() {
             }
         }
     }
-}
-
-/// Returns the metadata as the admin commands show it.
-async fn listed(client: &Client) -> Vec<String> {
-    let mut answers = Vec::new();
-    for question in ["stream list", "stream describe s", "sub list", "sub describe sub", "sub policy sub"] {
-        answers.push(client.admin_command(&format!("server {question}")).await.unwrap());
-    }
-    answers
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn data_directory_of_an_earlier_release_opens_without_loss() {
-    let old = old_server();
-    let dir = tempfile::tempdir().unwrap();
-    let mut options = ServerOptions::new(dir.path());
-    (options.store, options.binary) = (Store::Embedded, old);
-    let server = ServerProcess::start(&options).unwrap();
-    let client = Client::connect(&server.url()).await.unwrap();
-    client.create_stream("s", StreamOptions::new().shard_count(1)).await.unwrap();
-    let earliest = SubscriptionOptions::new().offset(StartFrom::Earliest);
-    client.create_subscription("sub", "s", earliest).await.unwrap();
-    for command in ["stream create dead -s 2", "sub policy sub --max-deliveries 5 --dead-letter-stream dead"]
-    {
-        client.admin_command(&format!("server {command}")).await.unwrap();
-    }
-    let metadata = listed(&client).await;
-    let mut wire = connect(server.port()).await;
-    let shard = shards(&mut wire, "s").await[0];
-    let mut ids: Vec<RecordId> = Vec::new();
-    for number in 0..30 {
-        ids.push(append(&mut wire, shard, &number.to_string()).await);
-    }
-    let consumer = client.consumer("sub").start().await.unwrap();
-    let mut taken = 0;
-    while taken < 10 {
-        let batch = consumer.next_batch().await.unwrap().unwrap();
-        taken += numbers(&batch).len();
-        consumer.ack_batch(&batch).unwrap();
-    }
-    assert!(consumer.stop(DEADLINE).await.unwrap().clean);
-    server.stop().unwrap();
-
-    options.binary = server_binary();
-    let server = ServerProcess::start(&options).unwrap();
-    let mut wire = connect(server.port()).await;
-    assert_eq!(shards(&mut wire, "s").await, [shard]);
-    let all: Vec<String> = (0..30).map(|number| number.to_string()).collect();
-    assert_eq!(payloads(&read_all(&mut wire, shard).await), all);
-    let next = append(&mut wire, shard, "30").await;
-    assert!(next.batch_id > ids.last().unwrap().batch_id);
-    let client = Client::connect(&server.url()).await.unwrap();
-    assert_eq!(listed(&client).await, metadata);
-    let consumer = client.consumer("sub").start().await.unwrap();
-    let mut rest: BTreeSet<usize> = (taken..31).collect();
-    while !rest.is_empty() {
-        let batch = tokio::time::timeout(DEADLINE, consumer.next_batch()).await.expect("the rest comes");
-        let batch = batch.unwrap().unwrap();
-        for number in numbers(&batch) {
-            assert!(rest.remove(&number), "{number} was acknowledged, or comes twice");
-        }
-        consumer.ack_batch(&batch).unwrap();
-    }
-    assert!(consumer.stop(DEADLINE).await.unwrap().clean);
 }

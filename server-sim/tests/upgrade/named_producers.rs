@@ -1,9 +1,8 @@
 //! Tests of named producers across an upgrade and a rollback.
 
-use crate::support::{append, connect, create, payloads, read_all};
-use crate::upgrade::release::{Feature, old_server_that};
+use crate::upgrade::preceding_server;
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
-use hstreamdb::{Client, ErrorKind, Record, StreamOptions, SubscriptionOptions};
+use hstreamdb::{Client, Record, StreamOptions, SubscriptionOptions};
 
 /// Appends the numbers below `end` with a new instance, and returns which of them were duplicates.
 async fn run(url: &str, end: u64) -> hstreamdb::Result<Vec<bool>> {
@@ -18,39 +17,8 @@ async fn run(url: &str, end: u64) -> hstreamdb::Result<Vec<bool>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
-async fn sequence_numbers_survive_a_rollback_of_the_data_directory() {
-    let old = old_server_that(&[Feature::Sql], &[Feature::NamedProducers]).await;
-    let dir = tempfile::tempdir().unwrap();
-    let mut options = ServerOptions { store: Store::Embedded, ..ServerOptions::new(dir.path()) };
-    let mut start = async |binary| {
-        options.binary = binary;
-        let server = ServerProcess::start(&options).unwrap();
-        (connect(server.port()).await, server)
-    };
-    let (mut client, server) = start(old.clone()).await;
-    let shard = create(&mut client, "s", 1).await[0];
-    let refused = run(&server.url(), 1).await.unwrap_err();
-    assert!(
-        refused.kind() == ErrorKind::Unimplemented && refused.message().contains("named producers"),
-        "{refused}"
-    );
-    server.stop().unwrap();
-    let (_, server) = start(server_binary()).await;
-    assert_eq!(run(&server.url(), 3).await.unwrap(), [false; 3]);
-    server.kill().unwrap();
-
-    let (mut client, server) = start(old).await;
-    append(&mut client, shard, "old").await;
-    server.stop().unwrap();
-    let (mut client, server) = start(server_binary()).await;
-    assert_eq!(run(&server.url(), 4).await.unwrap(), [true, true, true, false]);
-    assert_eq!(payloads(&read_all(&mut client, shard).await), ["0", "1", "2", "old", "3"]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
 async fn earlier_release_keeps_a_deletion_and_the_limits_set_at_creation() {
-    let old = old_server_that(&[Feature::NamedProducers, Feature::RetentionChanges], &[]).await;
+    let old = preceding_server();
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions { store: Store::Embedded, ..ServerOptions::new(dir.path()) };
     let mut start = async |binary| {
@@ -58,8 +26,8 @@ async fn earlier_release_keeps_a_deletion_and_the_limits_set_at_creation() {
         let server = ServerProcess::start(&options).unwrap();
         (Client::connect(&server.url()).await.unwrap(), server)
     };
-    let limited = StreamOptions::new().retention_bytes(1 << 30).if_not_exists(true);
-    let rejects = SubscriptionOptions::new().dead_letter("dead", 0).if_not_exists(true);
+    let limited = StreamOptions::new().retention_bytes(1 << 30);
+    let rejects = SubscriptionOptions::new().dead_letter("dead", 0);
     let (client, server) = start(server_binary()).await;
     client.create_stream("s", limited).await.unwrap();
     client.create_stream("dead", StreamOptions::new()).await.unwrap();

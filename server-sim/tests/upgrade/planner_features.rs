@@ -1,11 +1,10 @@
 //! Tests the preceding release with a query whose planner feature it lacks.
 
-use crate::upgrade::DEADLINE;
-use crate::upgrade::release::preceding_server;
 use crate::upgrade::stored_state::{client_of, start, view};
-use hstream_server::store::Expect;
-use hstream_server::store::disk::LocalDisk;
-use hstream_server::store::embedded::{EmbeddedOptions, EmbeddedStore};
+use crate::upgrade::{DEADLINE, preceding_server, run, try_run};
+use hstream_store::Expect;
+use hstream_store::disk::LocalDisk;
+use hstream_store::embedded::{EmbeddedOptions, EmbeddedStore};
 use hstream_testkit::{Store, eventually, server_binary};
 use serde_json::{Value, json};
 use std::path::Path;
@@ -14,15 +13,13 @@ use std::sync::Arc;
 const VIEW: &str = "CREATE OR REPLACE VIEW v AS SELECT SUM(n) AS n FROM s;";
 const REASON: &str = "needs a later release";
 
-/// Exchanges the dialect and the features of the query `v` in the data directory of a stopped server.
-async fn swap_versions(folder: &Path, versions: &mut [Value; 2]) {
+/// Exchanges the features of the query `v` in the data directory of a stopped server.
+async fn swap_features(folder: &Path, features: &mut Value) {
     let disk = Arc::new(LocalDisk::open(folder).unwrap());
     let store = EmbeddedStore::open(disk, EmbeddedOptions::default()).await.unwrap();
     for (key, stored) in store.meta().list("query/def/").await.unwrap() {
         let mut query: Value = serde_json::from_slice(&stored.value).unwrap();
-        for (field, value) in ["dialect", "features"].into_iter().zip(&mut *versions) {
-            std::mem::swap(&mut query[field], value);
-        }
+        std::mem::swap(&mut query["features"], features);
         query.as_object_mut().unwrap().retain(|_, value| !value.is_null());
         store.meta().put(&key, query.to_string().into(), Expect::Any).await.unwrap();
     }
@@ -36,34 +33,34 @@ async fn the_preceding_release_neither_runs_nor_replaces_a_query_with_an_unknown
     let server = start(&old, folder.path(), Store::Embedded);
     let client = client_of(server.port()).await;
     for sql in ["CREATE STREAM s (n BIGINT);", VIEW, "INSERT INTO s VALUES (1);"] {
-        client.execute_query(sql).await.expect(sql);
+        run(&client, sql).await;
     }
     assert_eq!(view(&client, "v").await, [json!({"n": 1})]);
     server.stop().unwrap();
-    let with_feature = [json!(u32::MAX), json!(["a later feature"])];
-    let mut versions = with_feature.clone();
-    swap_versions(folder.path(), &mut versions).await;
+    let with_feature = json!(["a later feature"]);
+    let mut features = with_feature.clone();
+    swap_features(folder.path(), &mut features).await;
 
     let server = start(&old, folder.path(), Store::Embedded);
     let client = client_of(server.port()).await;
     let is_explained = async || {
-        format!("{:?}", client.execute_query("SHOW QUERIES;").await.ok()?).contains(REASON).then_some(())
+        format!("{:?}", try_run(&client, "SHOW QUERIES;").await.ok()?).contains(REASON).then_some(())
     };
     eventually("the status has the reason", DEADLINE, is_explained).await;
-    client.execute_query(VIEW).await.unwrap_err();
+    try_run(&client, VIEW).await.unwrap_err();
     for sql in ["INSERT INTO s VALUES (2);", "PAUSE QUERY v;"] {
-        client.execute_query(sql).await.expect(sql);
+        run(&client, sql).await;
     }
     for sql in ["SELECT * FROM v;", "CREATE VIEW w AS SELECT MAX(n) AS n FROM v;"] {
-        let refusal = client.execute_query(sql).await.expect_err(sql).to_string();
+        let refusal = try_run(&client, sql).await.expect_err(sql).to_string();
         assert!(refusal.contains(REASON), "{sql}: {refusal}");
     }
     server.stop().unwrap();
-    swap_versions(folder.path(), &mut versions).await;
-    assert_eq!(versions, with_feature);
+    swap_features(folder.path(), &mut features).await;
+    assert_eq!(features, with_feature);
 
     let server = start(&server_binary(), folder.path(), Store::Embedded);
     let client = client_of(server.port()).await;
-    client.execute_query("RESUME QUERY v;").await.unwrap();
+    run(&client, "RESUME QUERY v;").await;
     assert_eq!(view(&client, "v").await, [json!({"n": 3})]);
 }

@@ -1,17 +1,16 @@
 //! Tests of queries, views and push queries across an upgrade.
 
 use crate::support::{connect, poll};
-use crate::upgrade::release::{Feature, old_server_that, old_server_with, preceding_server};
-use crate::upgrade::{DEADLINE, NodeSlot, seats, single_seat};
+use crate::upgrade::{DEADLINE, NodeSlot, preceding_server, run, seats, try_run};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, eventually, server_binary};
-use hstreamdb::{Client, ErrorKind, Offset, Record, RecordBatch, Row, Rows, plain_row};
-use hstreamdb_proto::api::{CommandQuery, ListQueriesRequest, ListStreamsRequest, NodeState};
+use hstreamdb::bindings::plain_row;
+use hstreamdb::{Client, ErrorKind, Offset, Record, Row, Rows};
+use hstreamdb_proto::api::{CommandQuery, NodeState};
 use prost_types::value::Kind;
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A query without state, one with state, and views with each kind of aggregate state and with windows.
 const STATEMENTS: [&str; 5] = [
@@ -45,8 +44,8 @@ async fn numbers_in(client: &Client, stream: &str) -> Vec<u64> {
 
 /// The rows of a view, once a node serves it.
 async fn view(client: &Client, name: &str) -> Vec<Row> {
-    let read = async || client.execute_view_query(&format!("SELECT * FROM {name};")).await.ok();
-    eventually("the view is served", DEADLINE, read).await.into_iter().map(plain_row).collect()
+    let read = async || try_run(client, &format!("SELECT * FROM {name};")).await.ok();
+    eventually("the view is served", DEADLINE, read).await
 }
 
 /// Checks the queries and views of [`STATEMENTS`] after the rides `0..count`, at least five.
@@ -79,7 +78,7 @@ async fn expect_rows(rows: &mut Rows, numbers: Range<u64>) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn running_queries_and_views_of_an_earlier_release_continue_from_its_data_directory() {
-    let old = old_server_with(&[Feature::Sql]).await;
+    let old = preceding_server();
     let (dir, port) = (tempfile::tempdir().unwrap(), Port::keep());
     let flags = ["--token", "admin-token", "--token", "board-token name=board read:rides"]
         .map(str::to_owned)
@@ -97,13 +96,10 @@ async fn running_queries_and_views_of_an_earlier_release_continue_from_its_data_
     let with_token =
         async |token| Client::builder().url(server.url()).auth_token(token).unwrap().connect().await.unwrap();
     let (admin, reader) = (with_token("admin-token").await, with_token("board-token").await);
-    // The first release with SQL let a reader create a view.
-    let owner = if Feature::StandardSql.is_in(&old).await { &admin } else { &reader };
     for sql in STATEMENTS {
-        let creator = if sql.starts_with("CREATE VIEW lines") { owner } else { &admin };
-        creator.execute_query(sql).await.unwrap();
+        run(&admin, sql).await;
     }
-    admin.execute_query("CREATE STREAM later AS SELECT n FROM rides;").await.unwrap();
+    run(&admin, "CREATE STREAM later AS SELECT n FROM rides;").await;
     admin.pause_query("later").await.unwrap();
     let mut rows = admin.query("SELECT n FROM rides").await.unwrap();
     append_rides(&admin, 0..20).await;
@@ -117,16 +113,13 @@ async fn running_queries_and_views_of_an_earlier_release_continue_from_its_data_
     check_results(&admin, 50).await;
     expect_rows(&mut rows, 0..50).await;
     assert_eq!(view(&reader, "lines").await.len(), 1);
-    assert_eq!(
-        reader.execute_query("DROP VIEW lines;").await.unwrap_err().kind(),
-        ErrorKind::PermissionDenied
-    );
+    assert_eq!(try_run(&reader, "DROP VIEW lines;").await.unwrap_err().kind(), ErrorKind::PermissionDenied);
     assert_eq!(numbers_in(&admin, "later").await, [0_u64; 0]);
     admin.resume_query("later").await.unwrap();
     poll("the paused query catches up", async || numbers_in(&admin, "later").await.into_iter().eq(0..50))
         .await;
 
-    // Downgrade while the data directory contains a push query, which the earlier release may not support.
+    // Downgrade while the data directory contains a push query.
     let _hidden = reader.query("SELECT n FROM rides").await.unwrap();
     let listed = admin.list_queries().await.unwrap().len();
     server.stop().unwrap();
@@ -160,7 +153,7 @@ async fn queries_views_and_push_queries_continue_while_nodes_are_replaced_one_by
     let nodes: Vec<String> = seats.iter().map(|seat| format!("127.0.0.1:{}", seat.options.port)).collect();
     let client = Client::connect(&format!("hstream://{}", nodes.join(","))).await.unwrap();
     for sql in STATEMENTS {
-        client.execute_query(sql).await.unwrap();
+        run(&client, sql).await;
     }
     let mut throughout = client.query("SELECT n FROM rides").await.unwrap();
     let mut count = 0;
@@ -179,20 +172,8 @@ async fn queries_views_and_push_queries_continue_while_nodes_are_replaced_one_by
     }
 }
 
-/// Views whose statements a later dialect refuses or reads differently, and one whose state has a later format.
-const FIRST_DIALECT_VIEWS: [&str; 4] = [
-    "VIEW ends AS SELECT end, COUNT(*) AS n FROM rides GROUP BY end;",
-    "VIEW constant AS SELECT COUNT(*) AS n FROM rides GROUP BY 1;",
-    "VIEW hops AS SELECT COUNT(*) AS n FROM HOP(rides, at, INTERVAL 2 SECOND, INTERVAL 10 SECOND) GROUP BY window_start;",
-    "VIEW kinds AS SELECT COUNT(DISTINCT n) AS n FROM rides;",
-];
-const NEW_SYNTAX: &str =
-    "CREATE VIEW cased AS SELECT SUM(CASE WHEN n >= 0 THEN 1 END) AS n FROM rides WITH (START = EARLIEST);";
-/// Copies the state of a view that the earlier release has created.
-const OF_A_VIEW: &str = "CREATE VIEW copied AS SELECT SUM(n) AS n FROM ends;";
-
 /// Runs a statement through one node, and returns the rows of a view as the sum of their column `n`.
-pub(crate) async fn execute_at(seat: &NodeSlot, sql: &str) -> Result<u64, String> {
+async fn execute_at(seat: &NodeSlot, sql: &str) -> Result<u64, String> {
     let statement = CommandQuery { stmt_text: sql.to_owned() };
     let answer = connect(seat.options.port).await.execute_query(statement).await;
     let rows = answer.map_err(|status| status.message().to_owned())?.into_inner().result_set;
@@ -206,13 +187,10 @@ pub(crate) async fn execute_at(seat: &NodeSlot, sql: &str) -> Result<u64, String
     Ok(rows.iter().filter_map(count).sum())
 }
 
-/// Appends rows with one event time, which is in a window of the view `hops`. Then checks that each view has counted
-/// all rows.
-async fn append_and_check(seat: &NodeSlot, numbers: Range<u64>, at_ms: u64, views: &[&str]) {
+/// Appends rows, and checks that each view has counted all rows.
+async fn append_and_check(seat: &NodeSlot, numbers: Range<u64>, views: &[&str]) {
     for n in numbers.clone() {
-        execute_at(seat, &format!("INSERT INTO rides (n, \"end\", at) VALUES ({n}, 'x', {at_ms});"))
-            .await
-            .unwrap();
+        execute_at(seat, &format!("INSERT INTO rides (n) VALUES ({n});")).await.unwrap();
     }
     for view in views {
         let read = async || execute_at(seat, &format!("SELECT * FROM {view};")).await.ok();
@@ -244,117 +222,16 @@ async fn queries_that_chose_the_first_dialect_run_on_earlier_nodes() {
     ] {
         poll(sql, async || execute_at(&seats[0], sql).await.is_ok()).await;
     }
-    append_and_check(&seats[0], 0..5, 0, &["by_flag", "by_option"]).await;
+    append_and_check(&seats[0], 0..5, &["by_flag", "by_option"]).await;
 
     seats[0].process.take().unwrap().stop().unwrap();
-    append_and_check(&seats[1], 5..10, 0, &["by_flag", "by_option"]).await;
+    append_and_check(&seats[1], 5..10, &["by_flag", "by_option"]).await;
     seats[0].start(&new);
     until_all_run(&seats).await;
-    append_and_check(&seats[0], 10..15, 0, &["by_flag", "by_option"]).await;
+    append_and_check(&seats[0], 10..15, &["by_flag", "by_option"]).await;
     // The length is 2 in the first dialect, and 3 in the default dialect of the other nodes.
     assert_eq!(
         execute_at(&seats[0], "SELECT ARRAY_LENGTH([n, n, n, n][0:2]) AS n FROM by_flag;").await,
         Ok(2)
     );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn queries_keep_their_dialect_through_an_upgrade_and_a_rollback() {
-    let old = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await;
-    let (nats, logs) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let mut seat = single_seat(&nats, logs.path());
-    seat.start(&old);
-    execute_at(&seat, "CREATE STREAM rides;").await.unwrap();
-    for view in FIRST_DIALECT_VIEWS.iter().chain(&["VIEW moved AS SELECT COUNT(DISTINCT n) AS n FROM rides;"])
-    {
-        execute_at(&seat, &format!("CREATE {view}")).await.unwrap();
-    }
-    // The window is an hour ahead, so it stays open.
-    let at_ms = (SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs() / 10 * 10 + 3600) * 1000;
-    let (first, later) = (["ends", "constant", "hops", "kinds"], ["moved", "cased", "copied"]);
-    append_and_check(&seat, 0..5, at_ms, &first).await;
-
-    seat.replace(&server_binary());
-    append_and_check(&seat, 5..10, at_ms, &first).await;
-    execute_at(&seat, NEW_SYNTAX).await.unwrap();
-    execute_at(&seat, OF_A_VIEW).await.unwrap();
-    // An unchanged statement keeps its dialect. A changed one moves to the new dialect with its state.
-    for view in FIRST_DIALECT_VIEWS {
-        execute_at(&seat, &format!("CREATE OR REPLACE {view}")).await.unwrap();
-    }
-    let moved =
-        "CREATE OR REPLACE VIEW moved AS SELECT COUNT(DISTINCT n) AS n FROM rides WHERE 'a' LIKE 'a';";
-    execute_at(&seat, moved).await.unwrap();
-    append_and_check(&seat, 10..15, at_ms, &[&first[..], &later].concat()).await;
-
-    // Queries of the new dialect wait with their state.
-    seat.replace(&old);
-    append_and_check(&seat, 15..20, at_ms, &first).await;
-    let mut node = connect(seat.options.port).await;
-    assert_eq!(
-        node.list_queries(ListQueriesRequest {}).await.unwrap().into_inner().queries.len(),
-        first.len()
-    );
-    assert_eq!(node.list_streams(ListStreamsRequest {}).await.unwrap().into_inner().streams.len(), 1);
-
-    seat.replace(&server_binary());
-    append_and_check(&seat, 20..25, at_ms, &[&first[..], &later].concat()).await;
-}
-
-/// The earlier release knows only positions at the start of a batch.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn earlier_release_aborts_a_mid_batch_query_instead_of_counting_twice() {
-    // The first results are written together with the second journal entry, so the batch must need several entries.
-    const KEYS: usize = 600;
-    let old = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await;
-    let (dir, port) = (tempfile::tempdir().unwrap(), Port::keep());
-    let options =
-        ServerOptions { store: Store::Embedded, port: port.number(), ..ServerOptions::new(dir.path()) };
-    let start = |binary: &Path| {
-        ServerProcess::start(&ServerOptions { binary: binary.to_owned(), ..options.clone() }).unwrap()
-    };
-    let server = start(&old);
-    let client = Client::connect(&server.url()).await.unwrap();
-    client.execute_query("CREATE STREAM s;").await.unwrap();
-    let hops =
-        "CREATE STREAM r AS SELECT k, COUNT(*) FROM HOP(s, INTERVAL 1 DAY, INTERVAL 1 MINUTE) GROUP BY k;";
-    client.execute_query(hops).await.unwrap();
-    server.stop().unwrap();
-
-    let server = start(&server_binary());
-    let mut batch = RecordBatch::with_capacity(KEYS, 1 << 16);
-    (0..KEYS).for_each(|k| batch.push_record(&Record::hrecord_json(&json!({"k": k}).to_string()).unwrap()));
-    let reader = client.stream_reader("r").open().await.unwrap();
-    client
-        .producer("s")
-        .build()
-        .await
-        .unwrap()
-        .append_many(batch)
-        .await
-        .unwrap()
-        .await
-        .into_result()
-        .unwrap();
-    tokio::time::timeout(DEADLINE, reader.next_batch()).await.expect("the first results arrive").unwrap();
-    server.kill().unwrap();
-    drop(reader);
-
-    let shown_with = async |field: &str, value: Value| {
-        let shown = client.execute_query("SHOW QUERIES;").await.ok()?[0]["queries"][0].clone();
-        (shown[field] == value).then_some(shown)
-    };
-    let server = start(&old);
-    let is_aborted = async || shown_with("status", "TASK_ABORTED".into()).await;
-    let aborted = eventually("the query is aborted", DEADLINE, is_aborted).await;
-    assert!(aborted["trouble"].as_str().unwrap().contains("journal"), "{aborted}");
-    server.stop().unwrap();
-
-    let _server = start(&server_binary());
-    client.resume_query("r").await.unwrap();
-    let is_done = async || shown_with("rowsBehind", 0.into()).await;
-    let done = eventually("the query finishes the batch", DEADLINE, is_done).await;
-    assert_eq!((&done["rowsRead"], &done["rowsWritten"]), (&json!(KEYS), &json!(KEYS * 24 * 60)), "{done}");
 }

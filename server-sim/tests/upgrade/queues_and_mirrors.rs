@@ -1,10 +1,9 @@
 //! Tests that a job queue, a hold, stacked views and a mirror continue with the state that another release has stored.
 
-use crate::upgrade::DEADLINE;
 use crate::upgrade::queries::until_all_run;
-use crate::upgrade::release::{Feature, old_server_with, preceding_server};
 use crate::upgrade::stored_state::{client_of, start, view};
 use crate::upgrade::tables::{cluster_with_connectors, connection};
+use crate::upgrade::{DEADLINE, preceding_server, run};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Postgres, Store, eventually, server_binary};
 use hstreamdb::{Client, Offset, QueueOptions, Record, StartFrom, SubscriptionOptions};
@@ -59,7 +58,7 @@ impl Service {
             "CREATE VIEW halves AS SELECT id % 2 AS half, SUM(n) AS n FROM stock GROUP BY 1;",
             "CREATE VIEW total AS SELECT SUM(n)::BIGINT AS n FROM halves WITH (STRICT = TRUE);",
         ] {
-            client.execute_query(sql).await.expect(sql);
+            run(&client, sql).await;
         }
         let holding = SubscriptionOptions::new().offset(StartFrom::Earliest).hold_records(true);
         client.create_subscription("archive", "events", holding).await.unwrap();
@@ -83,7 +82,7 @@ impl Service {
             "UPDATE stock SET n = n + 1 WITH (WAIT = TRUE);",
             "INSERT INTO events (n) VALUES (1);",
         ] {
-            client.execute_query(sql).await.expect(sql);
+            run(&client, sql).await;
         }
         assert_eq!(view(&client, "total").await, [json!({"n": round * (round + 1) / 2})]);
         let refusal = client.trim_stream("events", Offset::Latest).await.unwrap_err().to_string();
@@ -112,7 +111,7 @@ impl Service {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn they_survive_upgrade_and_rollback_of_a_data_directory() {
-    let old = old_server_with(&[Feature::ChangeLogs]).await;
+    let old = preceding_server();
     let (new, folder) = (server_binary(), tempfile::tempdir().unwrap());
     let mut server = start(&old, folder.path(), Store::Embedded);
     let mut service = Service::start(server.port()).await;

@@ -1,17 +1,17 @@
 //! Tests of changed retention with nodes of an earlier release.
 
-use crate::support::worker::table;
 use crate::support::{append, connect, create, payloads, poll, read_all};
-use crate::upgrade::release::{Feature, old_server_with, preceding_server};
-use crate::upgrade::seats;
+use crate::upgrade::stored_state::client_of;
+use crate::upgrade::{preceding_server, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, server_binary};
+use hstreamdb::admin::AlterStreamOptions;
 use hstreamdb_proto::api::GetStreamRequest;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn the_earlier_release_opens_a_data_directory_with_a_changed_retention() {
-    let old = old_server_with(&[Feature::Sql]).await;
+    let old = preceding_server();
     let dir = tempfile::tempdir().unwrap();
     let mut options = ServerOptions::new(dir.path());
     options.store = Store::Embedded;
@@ -24,8 +24,9 @@ async fn the_earlier_release_opens_a_data_directory_with_a_changed_retention() {
     let shard = create(&mut client, "s", 1).await[0];
     append(&mut client, shard, "a").await;
     server.stop().unwrap();
-    let (mut client, server) = start(server_binary()).await;
-    table(&mut client, "server stream alter s -b 6000 --retention-bytes 1000").await;
+    let (_, server) = start(server_binary()).await;
+    let limits = AlterStreamOptions::new().backlog_duration_secs(6000).retention_bytes(1000);
+    client_of(server.port()).await.alter_stream("s", limits).await.unwrap();
     server.kill().unwrap();
 
     let (mut client, _server) = start(old).await;
@@ -56,12 +57,14 @@ async fn node_of_the_preceding_release_serves_an_altered_stream() {
     }
     let shard = create(&mut earlier, "s", 1).await[0];
     append(&mut earlier, shard, "a").await;
-    table(&mut client, "server stream alter s -b 600 --retention-bytes 100000").await;
+    let client = client_of(seats[1].options.port).await;
+    let limits = AlterStreamOptions::new().backlog_duration_secs(600).retention_bytes(100_000);
+    client.alter_stream("s", limits).await.unwrap();
     append(&mut earlier, shard, "b").await;
     assert_eq!(payloads(&read_all(&mut earlier, shard).await), ["a", "b"]);
-    assert_eq!(table(&mut client, "server stream storage s").await[0][2], "2");
+    assert_eq!(client.stream_storage("s").await.unwrap().records, 2);
 
-    table(&mut client, "server stream alter s -b 6000").await;
+    client.alter_stream("s", AlterStreamOptions::new().backlog_duration_secs(6000)).await.unwrap();
 
     seats[0].replace(&old);
     let mut earlier = connect(seats[0].options.port).await;

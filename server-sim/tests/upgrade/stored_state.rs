@@ -4,20 +4,17 @@ use crate::support::fetch::subscription;
 use crate::support::worker::{Worker, create_with};
 use crate::support::{self, append_request, batch, connect, create, payloads, poll, read_all, record};
 use crate::upgrade::queries::until_all_run;
-use crate::upgrade::release::{Feature, old_server_with, preceding_server};
-use crate::upgrade::{DEADLINE, seats};
+use crate::upgrade::{DEADLINE, preceding_server, run, seats, try_run};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, server_binary};
-use hstreamdb::{Client, Offset, Record, plain_row};
+use hstreamdb::bindings::plain_row;
+use hstreamdb::{Client, Offset, Record};
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::directives::Directive;
 use hstreamdb_proto::metadata::{MAX_DELIVERIES, STRICT_ORDER};
 use serde_json::{Value, json};
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
-
-const FEATURES: [Feature; 3] = [Feature::StandardSql, Feature::NamedProducers, Feature::WorkQueues];
 
 /// A join of streams, a join with a view, a Top-N and an aggregate of aggregates.
 const PIPELINES: [&str; 7] = [
@@ -51,7 +48,7 @@ impl Workload {
     async fn start(port: u16) -> Workload {
         let (mut wire, client) = (connect(port).await, client_of(port).await);
         for sql in PIPELINES {
-            client.execute_query(sql).await.expect(sql);
+            run(&client, sql).await;
         }
         let mut shards = [0; 3];
         for (shard, stream) in shards.iter_mut().zip(["numbers", "jobs", "failed"]) {
@@ -82,10 +79,7 @@ impl Workload {
     async fn continue_pipelines(&self, client: &Client) {
         let n = self.rounds;
         for stream in ["bids", "asks"] {
-            client
-                .execute_query(&format!("INSERT INTO {stream} (item, n) VALUES ('tea', {n});"))
-                .await
-                .unwrap();
+            run(client, &format!("INSERT INTO {stream} (item, n) VALUES ('tea', {n});")).await;
         }
         let pairs = (1..=n).flat_map(|bid| (1..=n).map(move |ask| json!({"bid": bid, "ask": ask})));
         expect_results(client, "matched", pairs.collect()).await;
@@ -174,9 +168,9 @@ fn sorted(mut rows: Vec<Value>) -> Vec<Value> {
 }
 
 pub(crate) async fn view(client: &Client, name: &str) -> Vec<Value> {
-    let read = async || client.execute_view_query(&format!("SELECT * FROM {name};")).await.ok();
+    let read = async || try_run(client, &format!("SELECT * FROM {name};")).await.ok();
     let rows = eventually("the view is served", DEADLINE, read).await;
-    sorted(rows.into_iter().map(|row| plain_row(row).into()).collect())
+    sorted(rows.into_iter().map(Value::from).collect())
 }
 
 /// Asserts that a stream gets exactly these rows, in any order.
@@ -202,7 +196,7 @@ pub(crate) fn start(binary: &Path, data_dir: &Path, store: Store) -> ServerProce
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn stored_state_survives_upgrade_and_rollback_with_a_stop_on_both_stores() {
-    let old = old_server_with(&FEATURES).await;
+    let old = preceding_server();
     let (new, folder) = (server_binary(), tempfile::tempdir().unwrap());
     let nats = Nats::start(NatsOptions::for_nodes()).unwrap();
     for store in [Store::Embedded, Store::At(nats.store_url("stopped"))] {
@@ -215,27 +209,6 @@ async fn stored_state_survives_upgrade_and_rollback_with_a_stop_on_both_stores()
         }
         workload.finish(server.port()).await;
     }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn stored_state_survives_an_import_by_the_earlier_release() {
-    let old = old_server_with(&[&FEATURES[..], &[Feature::Imports]].concat()).await;
-    let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), tempfile::tempdir().unwrap());
-    let (data, backup, url) =
-        (folder.path().join("data"), folder.path().join("backup"), nats.store_url("moved"));
-    let server = start(&old, &data, Store::Embedded);
-    let mut workload = Workload::start(server.port()).await;
-    server.stop().unwrap();
-    for (command, store) in
-        [("backup", ["--data-dir", data.to_str().unwrap()]), ("restore", ["--store", &url])]
-    {
-        let output = Command::new(&old).arg(command).arg(&backup).args(store).output().unwrap();
-        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    }
-    let server = start(&server_binary(), &data, Store::At(url));
-    workload.round(server.port()).await;
-    workload.finish(server.port()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -2,10 +2,8 @@
 //! stored.
 
 use crate::upgrade::queries::until_all_run;
-use crate::upgrade::release::{Feature, old_server_with, preceding_server};
 use crate::upgrade::stored_state::{client_of, start, view};
-use crate::upgrade::table_logs::advice;
-use crate::upgrade::{DEADLINE, NodeSlot, seats};
+use crate::upgrade::{DEADLINE, NodeSlot, preceding_server, run, seats};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Postgres, Store, eventually, server_binary};
 use hstreamdb::{Client, Offset};
@@ -59,14 +57,13 @@ impl Shop {
             format!("{orders} FROM shop_orders;"),
             format!("{customers} WITH (SHARDS = 2);"),
             format!("CREATE VIEW revenue AS {REVENUE};"),
-            // Only 0.7.0 reads the literal as a string, and the stored groups must survive that difference.
             "CREATE VIEW tiers AS SELECT COALESCE(notes->'tier', '0') AS tier, COUNT(*) AS n FROM customers GROUP BY 1;"
                 .to_owned(),
             format!(
                 r#"CREATE SINK CONNECTOR report TO postgresql WITH ({database}, "view" = 'revenue', "table" = 'report');"#
             ),
         ] {
-            client.execute_query(&sql).await.expect(&sql);
+            run(&client, &sql).await;
         }
         let mut shop = Shop { postgres, rounds: 0 };
         shop.round(port).await;
@@ -75,7 +72,7 @@ impl Shop {
 
     async fn change_customers(&self, client: &Client, sql: &str) {
         self.postgres.query(sql);
-        client.execute_query(sql).await.expect(sql);
+        run(client, sql).await;
     }
 
     async fn round(&mut self, port: u16) {
@@ -106,25 +103,16 @@ impl Shop {
         .await;
     }
 
-    /// Takes the advice in the status, with which the view and its sink give up their copies of the tables.
-    async fn follow_logs(&mut self, port: u16) {
-        let client = client_of(port).await;
-        let advised = advice(&client, "report_changes").await.unwrap();
-        assert!(advised.starts_with("upgrade view revenue, then reset its sink"), "{advised}");
-        client.execute_query("REFRESH QUERY revenue WITH (STATE = REBUILD);").await.unwrap();
-        client.reset_connector_stream("report", "").await.unwrap();
-        self.round(port).await;
-        assert_eq!(advice(&client, "report_changes").await, None);
-    }
-
     /// Checks that a table of the earlier release holds the changes that it has not applied.
     async fn check_hold(&self, port: u16) {
         let client = client_of(port).await;
-        client.execute_query("PAUSE QUERY customers;").await.unwrap();
-        self.change_customers(&client, "UPDATE customers SET country = 'held' WHERE id = 1;").await;
+        run(&client, "PAUSE QUERY customers;").await;
+        let change = "UPDATE customers SET country = 'held' WHERE id = 1";
+        self.postgres.query(change);
+        run(&client, &format!("{change} WITH (WAIT = FALSE, STRICT = FALSE);")).await;
         let refused = client.trim_stream("customers", Offset::Latest).await.unwrap_err().to_string();
         assert!(refused.contains("force"), "{refused}");
-        client.execute_query("RESUME QUERY customers;").await.unwrap();
+        run(&client, "RESUME QUERY customers;").await;
         self.until_reported().await;
     }
 }
@@ -132,7 +120,7 @@ impl Shop {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "run by dev/upgrade.sh"]
 async fn tables_and_connectors_survive_upgrade_and_rollback_of_a_data_directory() {
-    let old = old_server_with(&[Feature::Tables]).await;
+    let old = preceding_server();
     let (new, folder) = (server_binary(), tempfile::tempdir().unwrap());
     let mut server = start(&old, folder.path(), Store::Embedded);
     let mut shop = Shop::start(server.port()).await;
@@ -142,9 +130,6 @@ async fn tables_and_connectors_survive_upgrade_and_rollback_of_a_data_directory(
         shop.round(server.port()).await;
     }
     shop.check_hold(server.port()).await;
-    if !Feature::ChangeLogs.is_in(&old).await {
-        shop.follow_logs(server.port()).await;
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -160,7 +145,7 @@ async fn columns_that_were_appended_in_memory_have_their_defaults_in_the_precedi
         "INSERT INTO t VALUES (2, 8);",
         "ALTER TABLE t ADD COLUMN b TEXT DEFAULT 'new';",
     ] {
-        client.execute_query(statement).await.expect(statement);
+        run(&client, statement).await;
     }
     let rows = [json!({"id": 1, "a": 7, "b": "new"}), json!({"id": 2, "a": 8, "b": "new"})];
     assert_eq!(view(&client, "t").await, rows);

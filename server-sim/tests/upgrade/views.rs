@@ -1,10 +1,10 @@
 //! Tests of view reads while the cluster has nodes of an earlier release.
 
-use crate::upgrade::release::{Feature, old_server_that, preceding_server};
-use crate::upgrade::{DEADLINE, seats};
+use crate::upgrade::{DEADLINE, preceding_server, run, seats, try_run};
 use hstream_testkit::nats::{Nats, NatsOptions};
-use hstream_testkit::{ServerOptions, ServerProcess, Store, eventually, server_binary};
-use hstreamdb::{Client, ErrorKind, Parameters, ResourceKind};
+use hstream_testkit::{eventually, server_binary};
+use hstreamdb::admin::ResourceKind;
+use hstreamdb::{Client, Parameters};
 use serde_json::json;
 
 const WITH_PARAMETER: &str = "SELECT * FROM v0 WHERE k = $1";
@@ -28,9 +28,8 @@ async fn query_reads_a_view_across_releases_with_either_as_owner() {
     let at_old_node = Client::connect(&format!("hstream://{}", addresses[1])).await.unwrap();
     let clients = [builder.connect().await.unwrap(), at_old_node];
     let admin = Client::connect(&format!("hstream://{}", addresses.join(","))).await.unwrap();
-    eventually("the cluster serves", DEADLINE, async || admin.execute_query("CREATE STREAM s;").await.ok())
-        .await;
-    admin.execute_query("INSERT INTO s (k) VALUES ('a');").await.unwrap();
+    eventually("the cluster serves", DEADLINE, async || try_run(&admin, "CREATE STREAM s;").await.ok()).await;
+    run(&admin, "INSERT INTO s (k) VALUES ('a');").await;
 
     // Create views until nodes of both releases have owned one.
     let mut unseen = vec![true, false];
@@ -57,27 +56,4 @@ async fn query_reads_a_view_across_releases_with_either_as_owner() {
     assert_eq!(unseen, [false; 0]);
     let bound = clients[0].query_with(WITH_PARAMETER, &Parameters::positional(["a"])).await;
     assert_eq!(json!(bound.unwrap().next_batch().await.unwrap()), json!([{"k": "a", "n": 1}]));
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "run by dev/upgrade.sh"]
-async fn query_reads_a_view_of_the_earlier_release_but_binds_no_parameters() {
-    let binary = old_server_that(&[Feature::Sql], &[Feature::StandardSql]).await;
-    let folder = tempfile::tempdir().unwrap();
-    let options = ServerOptions { binary, store: Store::Embedded, ..ServerOptions::new(folder.path()) };
-    let server = ServerProcess::start(&options).unwrap();
-    let client = Client::connect(&server.url()).await.unwrap();
-    for sql in [
-        "CREATE STREAM s;",
-        "CREATE VIEW v0 AS SELECT k, COUNT(*) AS n FROM s GROUP BY k;",
-        "INSERT INTO s (k) VALUES ('a');",
-    ] {
-        client.execute_query(sql).await.unwrap();
-    }
-    let mut rows = client.query("SELECT * FROM v0").await.unwrap();
-    assert_eq!(json!(rows.next_batch().await.unwrap()), json!([{"k": "a", "n": 1}]));
-    assert!(client.query("SELECT * FROM s").await.unwrap().is_push());
-    assert_eq!(client.query("SELECT * FROM nothing").await.unwrap_err().kind(), ErrorKind::NotFound);
-    let refused = client.query_with(WITH_PARAMETER, &Parameters::positional(["a"])).await.unwrap_err();
-    assert_eq!(refused.kind(), ErrorKind::Unimplemented, "{refused}");
 }

@@ -123,12 +123,8 @@ run(<<"integer">>, #{<<"stream">> := Stream, <<"number">> := Number}, #{producer
     case hstreamdb:append(Producer, <<>>, #{n => binary_to_integer(Number)}) of
         {ok, Id} ->
             {ok, Reader} = hstreamdb:single_shard_reader(client(State), Stream, #{from => hstreamdb:record_id_to_binary(Id)}),
-            {ok, [#{payload := Payload} | _]} = hstreamdb:read(Reader, ?CLOSE_MS),
-            ok = hstreamdb:close_reader(Reader),
-            {ok, #{<<"n">> := Read}} = hstreamdb:hrecord_decode(Payload),
-            %% Integers above 2^53 are strings.
-            Digits = if is_integer(Read) -> integer_to_binary(Read); true -> Read end,
-            {{ok, #{<<"number">> => Digits}}, State};
+            {ok, #{<<"n">> := Read}} = hstreamdb:record_to_row(first_record(Reader)),
+            {{ok, #{<<"number">> => integer_to_binary(Read)}}, State};
         {error, _} = Error ->
             {Error, State}
     end;
@@ -269,6 +265,8 @@ run(<<"select">>, #{<<"sql">> := Sql} = Command, State) ->
             #{} -> query
         end,
     {with(hstreamdb:Call(client(State), Sql, maps:get(<<"params">>, Command, [])), Select), State};
+run(<<"execute">>, #{<<"sql">> := Sql}, State) ->
+    {with(hstreamdb:execute(client(State), Sql), fun(Result) -> plain(maps:with([rows, row_count], Result)) end), State};
 run(<<"first_row">>, #{<<"stream">> := Stream}, State) ->
     First = fun(Reader) ->
         {ok, Row} = hstreamdb:record_to_row(first_record(Reader)),
@@ -446,13 +444,22 @@ result(list_subscriptions, Ids) ->
 result(_, Result) ->
     #{<<"answer">> => plain(Result)}.
 
-%% Converts a result to JSON. Record ids, errors and integers that do not fit a double become strings.
+%% Converts a result to JSON. Values that JSON lacks and integers that do not fit a double become strings.
 plain({record_id, _, _, _} = Id) -> hstreamdb:record_id_to_binary(Id);
 plain(#{kind := _, message := Message, may_have_been_applied := _}) -> Message;
+plain({decimal, Digits}) -> Digits;
+plain({bytes, Bytes}) -> base64:encode(Bytes);
+plain({date, Date}) -> formatted("~4..0B-~2..0B-~2..0B", tuple_to_list(Date));
+plain({time, {Hour, Minute, Second}}) when is_integer(Second) -> formatted("~2..0B:~2..0B:~2..0B", [Hour, Minute, Second]);
+plain({time, {Hour, Minute, Second}}) -> formatted("~2..0B:~2..0B:~6.3.0f", [Hour, Minute, Second]);
+plain({timestamp, {Date, Time}}) -> formatted("~sT~sZ", [plain({date, Date}), plain({time, Time})]);
+plain({interval, {0, 0, Micros}}) -> formatted("PT~BH~BM", [Micros div 3600000000, Micros div 60000000 rem 60]);
 plain(Map) when is_map(Map) -> maps:from_list([{name(Name), plain(Value)} || {Name, Value} <- maps:to_list(Map)]);
 plain(List) when is_list(List) -> [plain(Value) || Value <- List];
 plain(Number) when is_integer(Number), abs(Number) > 1 bsl 53 -> integer_to_binary(Number);
 plain(Value) -> Value.
+
+formatted(Format, Values) -> iolist_to_binary(io_lib:format(Format, Values)).
 
 name(Id) when is_integer(Id) -> integer_to_binary(Id);
 name(Name) -> Name.

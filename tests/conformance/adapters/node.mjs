@@ -42,12 +42,15 @@ function given(value, name) {
   return Object.fromEntries(Object.entries(value).map(([name, member]) => [camel(name), given(member, name)]))
 }
 
-/** Converts a result to JSON. Record ids, errors and integers that do not fit a double become strings. */
+/** Converts a result to JSON. Values that JSON lacks and integers that do not fit a double become strings. */
 function plain(value) {
   if (typeof value === 'bigint') return value > 2n ** 53n ? String(value) : Number(value)
   if (value === null || typeof value !== 'object') return value
   if (value instanceof RecordId) return String(value)
   if (value instanceof HStreamError) return value.message
+  // A DATE arrives as midnight UTC.
+  if (value instanceof Date) return value.toISOString().replace('T00:00:00.000Z', '').replace('.000Z', 'Z')
+  if (value instanceof Uint8Array) return Buffer.from(value).toString('base64')
   if (Array.isArray(value)) return value.map(plain)
   if (value instanceof Map) return Object.fromEntries([...value].map(([name, member]) => [name, plain(member)]))
   return Object.fromEntries(Object.entries(value).map(([name, member]) => [snake(name), plain(member)]))
@@ -113,8 +116,7 @@ const commands = {
     const reader = await client.singleShardReader(stream, { from: id })
     const [record] = (await reader.nextBatch()).records
     await reader.close()
-    const { n } = record.json()
-    return { number: n.$numberLong ?? String(BigInt(n)) }
+    return { number: String(BigInt(record.value.n)) }
   },
   close_producer: async ({ records, timeout_ms }) => {
     const appended = appendMany(records).then(
@@ -274,6 +276,10 @@ const commands = {
     } finally {
       await result.close()
     }
+  },
+  execute: async ({ sql }) => {
+    const { rows, rowCount } = await client.execute(sql)
+    return { rows: plain(rows), row_count: rowCount }
   },
   first_row: async ({ stream }) => {
     for await (const [record] of await client.streamReader(stream)) return { row: plain(record.row()) }

@@ -6,7 +6,7 @@ import json
 import re
 import sys
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from typing import Any, Dict, List, Optional
 from uuid import UUID
@@ -75,9 +75,15 @@ SHORT = ("list_shards", "shard_for_key")
 
 
 def plain(value):
-    """Converts a result to JSON. Record ids, errors and integers that do not fit a double become strings."""
-    if isinstance(value, (hstreamdb.RecordId, hstreamdb.HStreamError)):
+    """Converts a result to JSON. Values that JSON lacks and integers that do not fit a double become strings."""
+    if isinstance(value, (hstreamdb.RecordId, hstreamdb.HStreamError, Decimal)):
         return str(value)
+    if isinstance(value, (date, time)):
+        return value.isoformat().replace("000+00:00", "Z").replace("+00:00", "Z")
+    if isinstance(value, timedelta):
+        return "PT%dH%dM" % divmod(value // timedelta(minutes=1), 60)
+    if isinstance(value, bytes):
+        return base64.b64encode(value).decode()
     if isinstance(value, int) and not isinstance(value, bool) and abs(value) > 2**53:
         return str(value)
     if isinstance(value, hstreamdb.Shard):
@@ -196,8 +202,8 @@ class Adapter(Workers):
         delays = column("delay_ms", lambda ms: ms / 1000)
         if singly:
             ids = [
-                await target.append(*first, payload, key, idempotency_key=name, deliver_at=time, delay=delay)
-                for payload, key, name, time, delay in zip(payloads, keys, names, times, delays)
+                await target.append(*first, payload, key, idempotency_key=name, deliver_at=due, delay=delay)
+                for payload, key, name, due, delay in zip(payloads, keys, names, times, delays)
             ]
         else:
             ids = await target.append_many(
@@ -222,8 +228,7 @@ class Adapter(Workers):
         reader = await self.client.single_shard_reader(stream, **{"from": id})
         batch = await reader.next_batch()
         await reader.close()
-        read = batch.values()[0]["n"]
-        return {"number": read["$numberLong"] if isinstance(read, dict) else json.dumps(read)}
+        return {"number": json.dumps(batch.values()[0]["n"])}
 
     async def close_producer(self, records, timeout_ms):
         appended = asyncio.ensure_future(self.append_many(records))
@@ -396,6 +401,10 @@ class Adapter(Workers):
             found = plain(await rows.all())
             read = rows.progress.records if rows.progress else 0
             return {"rows": found, "columns": rows.columns, "records_read": read}
+
+    async def execute(self, sql: str) -> Dict[str, Any]:
+        result = await self.client.execute(sql)
+        return {"rows": plain(list(result)), "row_count": result.row_count}
 
     async def first_row(self, stream):
         async with self.client.stream_reader(stream) as reader:

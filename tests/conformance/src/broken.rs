@@ -133,7 +133,7 @@ pub const BROKEN: &[(Fault, &str)] = &[
     ),
     (Fault::ForgetAppends, "an append that times out before it is sent is never stored"),
     (Fault::DropStamps, "a producer name tells its last number, and starts again after its deletion"),
-    (Fault::WrongDescriptions, "creating what exists succeeds on request, unless it conflicts"),
+    (Fault::WrongDescriptions, "creating what exists succeeds, unless it conflicts"),
     (Fault::DropPolicies, "a dead-letter stream without a delivery limit gets only rejected records"),
     (Fault::ForgetAppends, "an append of nothing stores nothing"),
     (Fault::ForgetAppends, "a node is killed while producers append"),

@@ -298,11 +298,8 @@ pub enum Step {
         /// The fault to inject.
         fault: Fault,
     },
-    /// Sends an admin command directly, without a client.
-    Operator {
-        /// The command, in the format of `SendAdminCommand`.
-        command: String,
-    },
+    /// Moves the subscription to its earliest record by force, with another client than the adapter's.
+    Rewind {},
     /// Breaks every open connection.
     CutConnections {},
     /// Points the advertised node address at another cluster, which has records and a stream and subscription with the
@@ -525,7 +522,7 @@ mod tests {
                 actions.chain([&command["do"]]).map(Value::to_string).collect()
             }
             Step::Read(read) => vec![read.kind.clone()],
-            Step::Operator { .. }
+            Step::Rewind {}
             | Step::AnnounceStranger { .. }
             | Step::CutConnections {}
             | Step::RestartServer { .. }

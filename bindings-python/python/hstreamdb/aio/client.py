@@ -24,7 +24,7 @@ from typing import (
 )
 from urllib.parse import urlparse
 
-from .._native import Client, PolledReader, connect
+from .._native import Client, HRecord, PolledReader, connect
 from ..errors import ClosedError
 from ..record_id import RecordId
 from ..resources import Shard, Stream, Subscription
@@ -105,7 +105,7 @@ class HStreamDBClient:
         """Wraps an existing `hstreamdb.Client`, which can have any options, in the upstream API."""
         made = cls.__new__(cls)
         made._start("", {})
-        made._client = client
+        made._use(client)
         return made
 
     @classmethod
@@ -118,6 +118,8 @@ class HStreamDBClient:
         self._url = url
         self._options = options
         self._client: Optional[Client] = None
+        #: The handle of `_client` that makes the calls. In an outage they fail promptly, as upstream's programs expect.
+        self._handle: Optional[Client] = None
         self._connecting: Optional["asyncio.Future[Client]"] = None
         self._is_closed = False
         #: Timeout of each reader that this client created, in milliseconds.
@@ -133,9 +135,13 @@ class HStreamDBClient:
             raise ClosedError("the client is not connected yet: await init_cluster_info() first")
         return self._client
 
+    def _use(self, client: Client) -> None:
+        self._client = client
+        self._handle = client._for_upstream()
+
     async def _connected(self) -> Client:
-        if self._client is not None:
-            return self._client
+        if self._handle is not None:
+            return self._handle
         if self._is_closed:
             raise ClosedError("the client was closed")
         if self._connecting is None:
@@ -143,12 +149,12 @@ class HStreamDBClient:
             connecting.add_done_callback(self._has_connected)
             self._connecting = connecting
         # Other tasks may be waiting for the same connection.
-        return await asyncio.shield(self._connecting)
+        return (await asyncio.shield(self._connecting))._for_upstream()
 
     def _has_connected(self, connecting: "asyncio.Future[Client]") -> None:
         self._connecting = None
         if not connecting.cancelled() and connecting.exception() is None:
-            self._client = connecting.result()
+            self._use(connecting.result())
 
     @published
     async def init_cluster_info(self) -> None:
@@ -176,7 +182,9 @@ class HStreamDBClient:
         client = await self._connected()
         # 1 is also the default, so it is treated as unspecified.
         copies: Dict[str, Any] = {} if replication_factor == 1 else {"replication_factor": replication_factor}
-        await client.create_stream(name, backlog_duration_secs=backlog, shard_count=shard_count, **copies)
+        await client.create_stream(
+            name, backlog_duration_secs=backlog, shard_count=shard_count, if_not_exists=False, **copies
+        )
 
     @published
     async def delete_stream(self, name: str, ignore_non_exist: bool = False, force: bool = False) -> None:
@@ -208,14 +216,14 @@ class HStreamDBClient:
         options = compression_of(compresstype, compresslevel)
         # Programs written for the upstream client expect an outage to fail quickly.
         options["retry_max_attempts"] = QUICK_TRIES
-        client = self._client or await self._connected()
+        client = self._handle or await self._connected()
         # A single str or bytes must not be split into items; `append_many` rejects it.
         if not isinstance(payloads, (list, str, bytes)):
             payloads = list(payloads)
         if not payloads:
             raise invalid(206, "BatchedRecord shouldn't be Nothing")
         try:
-            appending = client.append_many(name, cast(Any, payloads), key, **options)
+            appending = client.append_many(name, _with_upstream_numbers(payloads), key, **options)
         except TypeError:
             # Raises the same error as `BufferedProducer.append` does.
             for payload in payloads:
@@ -280,6 +288,7 @@ class HStreamDBClient:
             ack_timeout_secs=ack_timeout,
             max_unacked_records=max_unacks,
             offset=cast(Any, (offset if isinstance(offset, str) else SpecialOffset.Name(offset)).lower()),
+            if_not_exists=False,
         )
 
     @published
@@ -437,6 +446,13 @@ async def _connect(
     client = HStreamDBClient._of(url or _url(scheme, host, port), options)
     await client.init_cluster_info()
     return client
+
+
+def _with_upstream_numbers(payloads: Any) -> Any:
+    """Encodes the dicts of a list, because `append_many` would give each large integer a type label."""
+    if not isinstance(payloads, list):
+        return payloads
+    return [HRecord(payload) if isinstance(payload, dict) else payload for payload in payloads]
 
 
 def _url(scheme: str, host: str, port: Union[int, str]) -> str:

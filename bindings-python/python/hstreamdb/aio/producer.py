@@ -57,6 +57,8 @@ class AppendPayload:
 
 
 def _encoded(payload: Any) -> Union[bytes, HRecord]:
+    if isinstance(payload, dict):
+        return HRecord(payload)
     encoded, kind = encode_payload(payload)
     return HRecord(encoded) if kind == JSON else encoded
 
@@ -313,23 +315,26 @@ class _StreamWriter:
         self._open[tag] = chunk
         keys = chunk.keys if any(chunk.keys) else None
         try:
-            posted = self.producer.post(chunk.payloads, keys, tag=tag)
+            # A record that does not fit its declared columns must not fail the others.
+            if chunk.left > 1 and chunk.others and not self.producer._merges_calls():
+                self._one_by_one(tag)
+                return
+            posted = self.producer._post(chunk.payloads, keys, tag=tag)
         except HStreamError as error:
             self._refuse(tag, error)
             return
         except ValueError as error:
             # For example a key that is not valid UTF-8. It must not fail the other records.
-            self._one_by_one(tag, error)
+            if chunk.left == 1:
+                self._refuse(tag, error)
+            else:
+                self._one_by_one(tag)
             return
         self._accepted = posted
         self._accepted.add_done_callback(lambda done: self._posted(tag, done))
 
-    def _one_by_one(self, tag: int, error: ValueError) -> None:
-        chunk = self._open[tag]
-        if chunk.left == 1:
-            self._refuse(tag, error)
-            return
-        del self._open[tag]
+    def _one_by_one(self, tag: int) -> None:
+        chunk = self._open.pop(tag)
         for index, (sent, key) in enumerate(zip(chunk.payloads, chunk.keys)):
             self.chunk.payloads.append(sent)
             self.chunk.keys.append(key)

@@ -1,7 +1,7 @@
 """Runs an HStreamDB server for your tests.
 
 >>> import hstreamdb.sync, hstreamdb.testing
->>> with hstreamdb.testing.Server() as server, hstreamdb.sync.connect(server.url, edition=2028) as client:
+>>> with hstreamdb.testing.Server() as server, hstreamdb.sync.connect(server.url) as client:
 ...     client.create_stream("orders").name
 'orders'
 

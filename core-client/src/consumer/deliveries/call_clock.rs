@@ -67,7 +67,7 @@ impl Handler {
     /// Advances the clock, and signals a limit that is exceeded.
     pub fn check_limits(&mut self, is_job_over: bool, has_strict_order: bool, now: Instant) {
         let limits = self.signal.run.limits;
-        let job_limit = (is_job_over && limits.cancels_overdue).then_some(Limit::Job);
+        let job_limit = is_job_over.then_some(Limit::Job);
         if !self.signal.is_running() {
             job_limit.into_iter().for_each(|limit| self.signal.exceed(limit));
             return;

@@ -40,7 +40,6 @@ impl Limit {
 #[derive(Debug, Clone, Copy)]
 pub(in crate::consumer) struct CallLimits {
     pub max_extension: Duration,
-    pub cancels_overdue: bool,
     pub call_timeout: Duration,
     /// Zero if the run holds no failed record.
     pub hold_key: Duration,
@@ -63,7 +62,7 @@ impl CallLimits {
 
     /// Returns the number of overdue calls that do not count towards `concurrency`.
     pub fn replaced_calls(&self, concurrency: usize) -> usize {
-        // Programs from before `call_timeout` rely on hung calls not pausing their consumer.
+        // Hung calls must not pause a consumer that has chosen no time limit.
         const WITHOUT_CALL_TIMEOUT: usize = 1000;
         let further = if self.call_timeout.is_zero() { WITHOUT_CALL_TIMEOUT } else { 0 };
         self.max_overdue_handlers.unwrap_or(concurrency + further)
@@ -74,7 +73,6 @@ impl Default for CallLimits {
     fn default() -> Self {
         CallLimits {
             max_extension: Duration::from_secs(3600),
-            cancels_overdue: true,
             call_timeout: Duration::ZERO,
             hold_key: Duration::ZERO,
             max_overdue: None,
@@ -82,7 +80,7 @@ impl Default for CallLimits {
             reruns_abandoned: false,
             is_end_reported: false,
             lasting_blocks_run: None,
-            stop_waits_for_calls: false,
+            stop_waits_for_calls: true,
         }
     }
 }

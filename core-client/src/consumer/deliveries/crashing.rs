@@ -16,9 +16,9 @@ const MAX_DELAY: Duration = Duration::from_secs(10);
 
 impl Deliveries {
     /// Returns the delay for a crashing record, if a handler already has one. Later records then overtake it, so this
-    /// needs a job queue or `redeliver_on_lease_end`.
+    /// needs a lease.
     pub(super) fn crashing_delay(&self, batch: &ReceivedBatch, now: Instant) -> Option<Duration> {
-        if !batch.is_crashing() || !self.loses_started_with_lease() || !self.kind().can_postpone() {
+        if !batch.is_crashing() || !self.kind().can_postpone() {
             return None;
         }
         let other = self.started.handled.values().find(|job| job.is_crashing)?;

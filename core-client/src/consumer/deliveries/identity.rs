@@ -47,7 +47,7 @@ mod tests {
         assert!(!identity.note(seen(Some(1), Some(7))), "the server learned to say it");
         assert!(!identity.note(seen(None, Some(7))));
         assert!(identity.note(seen(Some(1), Some(8))), "moved");
-        assert!(!identity.note(seen(None, None)), "an older server knows nothing");
+        assert!(!identity.note(seen(None, None)), "an upstream server knows nothing");
         assert!(identity.note(seen(Some(2), None)), "created again");
         assert!(identity.note(seen(None, Some(9))));
     }

@@ -242,8 +242,7 @@ impl Deliveries {
 
     /// Whether the server gives the started records to other consumers when the lease ends.
     fn loses_started_with_lease(&self) -> bool {
-        self.is_job_queue()
-            || (self.settings.redeliver_on_lease_end && self.terms.is_some_and(|terms| terms.takes_options))
+        self.is_job_queue() || self.kind().lease().is_some()
     }
 
     fn has_lapsed(&self, now: Instant) -> bool {

@@ -24,7 +24,6 @@ pub(in crate::consumer) enum Notice {
     NoAcks(u64),
     /// A record and its delivery count.
     KeepsFailing(RecordId, u32),
-    NoLeaseRule,
 }
 
 #[derive(Debug, Default)]

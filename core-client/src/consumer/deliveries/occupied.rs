@@ -88,7 +88,7 @@ impl Deliveries {
         self.vacate_pulled(&expired.map(|(id, _)| *id).collect::<Vec<_>>());
     }
 
-    /// Keeps the redeliveries of occupied pulled records aside, which a server before 0.8 sends. Returns the others.
+    /// Keeps the redeliveries of occupied pulled records aside. Returns the others.
     pub(super) fn without_occupied(&mut self, batch: ReceivedBatch, now: Instant) -> ReceivedBatch {
         if !self.occupied.has_pulled() {
             return batch;

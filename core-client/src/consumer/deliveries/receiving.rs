@@ -35,14 +35,12 @@ pub(in crate::consumer) struct SessionTerms {
     pub counts_batches: bool,
     /// Whether the server holds back a record until the earlier records of its key are finished.
     pub has_strict_order: bool,
-    /// Whether the subscription has a back-off. Servers before 0.7 do not tell.
+    /// Whether the subscription has a back-off. Only a session with a lease tells.
     pub has_backoff: bool,
     /// Whether all consumers share every shard.
     pub is_shared: bool,
     /// Whether the subscription is a job queue, whose started records move when the lease expires.
     pub is_job_queue: bool,
-    /// Whether the server supports `redeliver_on_lease_end` and notices.
-    pub takes_options: bool,
     /// Whether the server has everything that the earlier sessions had reported.
     pub is_continued: bool,
     /// Whether the consumer asks for merged batches and pieces. A server that lacks them ignores that.
@@ -225,12 +223,6 @@ impl Deliveries {
     /// Gives up the unstarted records of a shard. With a lease they are returned; otherwise the server has taken them.
     fn revoke(&mut self, shard: u64, now: Instant) {
         let must_return = self.kind().returns_revoked();
-        // Servers before 0.8 revoke records for any idle consumer, even if they would not start sooner there.
-        let is_optional = self.max_deliveries.is_none() && self.terms.is_some_and(|terms| terms.is_shared);
-        if must_return && is_optional && !self.is_closed {
-            self.waits.owes_ready = true;
-            return self.recall(now);
-        }
         // Credit for the free space would bring the records back to this consumer.
         self.call.iter_mut().for_each(|call| call.is_recalled = true);
         self.drop_offers(Some(shard), must_return);

@@ -340,11 +340,8 @@ impl Deliveries {
         };
         let Some(call) = &mut self.call else { return };
         let is_first = std::mem::take(&mut call.is_resuming);
-        if is_first && terms.takes_options {
-            message.ids.push(LeaseDirective::Listen.entry());
-            message.ids.extend(
-                self.settings.redeliver_on_lease_end.then(|| LeaseDirective::RedeliverOnLeaseEnd.entry()),
-            );
+        if is_first {
+            message.ids.extend([LeaseDirective::Listen.entry(), LeaseDirective::RedeliverOnLeaseEnd.entry()]);
         }
         if terms.is_shared {
             let records = call.records.raise(records).or(is_first.then_some(0));

@@ -9,7 +9,7 @@ use super::warnings::{self, Usage};
 use crate::consumer::deliveries::{Begin, CallSignal, DeliveryId, Ending, Limit, Prospect, Taken, Verdict};
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, Result};
-use crate::record::{PayloadKind, ReceivedBatch, ReceivedRecord, RecordId};
+use crate::record::{ReceivedBatch, ReceivedRecord};
 use futures::FutureExt as _;
 use std::error::Error as StdError;
 use std::future::poll_fn;
@@ -66,8 +66,7 @@ impl Work for ReceivedRecord {
 
     fn of(job: &Job<'_>) -> Result<Self, Box<Failure>> {
         let record = job.taken.batch.record(job.taken.positions.start);
-        let record = record.map_err(|error| Failure::unreadable(job.shared, job.taken.ids(), error))?;
-        job.check_kind(record.id, record.kind).map(|()| record)
+        record.map_err(|error| Failure::unreadable(job.shared, job.taken.ids(), error).into())
     }
 }
 
@@ -78,11 +77,7 @@ impl Work for (ReceivedBatch, usize) {
     fn of(job: &Job<'_>) -> Result<Self, Box<Failure>> {
         let batch = &job.taken.batch;
         let position = job.taken.positions.start;
-        let content =
-            batch.content().map_err(|error| Failure::unreadable(job.shared, job.taken.ids(), error))?;
-        if let Some((id, record)) = batch.ids().get(position).zip(content.records().get(position)) {
-            job.check_kind(*id, record.kind())?;
-        }
+        batch.content().map_err(|error| Failure::unreadable(job.shared, job.taken.ids(), error))?;
         Ok((batch.clone(), position))
     }
 }
@@ -103,13 +98,6 @@ pub(super) struct Job<'a> {
 impl Job<'_> {
     fn delivery(&self) -> Option<DeliveryId> {
         DeliveryId::of(&self.taken.batch)
-    }
-
-    fn check_kind(&self, id: RecordId, found: PayloadKind) -> Result<(), Box<Failure>> {
-        match self.options.expect {
-            Some(kind) if kind != found => Err(Failure::unexpected(self.shared, id, kind, found).into()),
-            _ => Ok(()),
-        }
     }
 
     /// Calls the handler until it succeeds or no retry is left. Unless the job `is_queued`, it has begun.

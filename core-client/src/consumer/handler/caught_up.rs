@@ -30,7 +30,7 @@ pub(super) async fn wait(shared: &ConsumerShared, client: &Client) -> Result<()>
             (deliveries.busy_handlers() > 0 || deliveries.has_buffered_records(), deliveries.terms())
         });
         if terms.is_some_and(|terms| !terms.kind.reports_failures()) {
-            let text = advice("the server reports no exact lag; upgrade it, or leave out {until_caught_up}");
+            let text = advice("the server reports no exact lag; leave out {until_caught_up}");
             return Err(shared.error(ErrorKind::Unimplemented, "run consumer").with_message(text));
         }
         if is_busy {

@@ -92,7 +92,7 @@ impl HandlerContext {
     }
 
     /// Waits until the consumer is asked to stop, and the [grace period](crate::RunOptions::stop_grace) is over.
-    /// With edition 2028, that period lasts on a job queue until shortly before the timeout of the stop.
+    /// By default, that period lasts on a job queue until shortly before the timeout of the stop.
     ///
     /// A handler should then return an error, which leaves its work to the next consumer: no failure action
     /// applies, and the attempt does not count. A handler that keeps running is dropped when the stop times out.

@@ -7,14 +7,12 @@ use super::context::HandlerContext;
 use super::failure::{FailureAction, FailureReason, HOLDING, timeout_text};
 use super::options::RunOptions;
 use super::scope::HandlerScope;
-use crate::client::Client;
 use crate::consumer::deliveries::{Begin, DeliveryId, JobKey, Limit, Prospect};
 use crate::consumer::shared::Deadlines;
 use crate::consumer::{Consumer, ConsumerBuilder};
 use crate::error::{Error, ErrorKind};
 use crate::record::RecordId;
 use crate::runtime::{CancelToken, spawn_on};
-use hstreamdb_proto::edition::Scope;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -36,7 +34,7 @@ pub fn with_reported_calls(mut options: RunOptions) -> RunOptions {
 /// Declares that the binding cannot end the code of a call. `blocks_run` is whether its run waits for that code anyway.
 ///
 /// With `stop_waits_for_calls`, a call keeps its records beyond the timeout of a stop, and the run returns after it.
-/// In a job queue or with `redeliver_on_lease_end`, `blocks_run` is enough.
+/// In a job queue or with a lease, `blocks_run` is enough.
 pub fn with_lasting_calls(mut options: RunOptions, blocks_run: bool) -> RunOptions {
     options.limits.lasting_blocks_run = Some(blocks_run);
     options
@@ -157,8 +155,8 @@ pub fn leave_at_exit(consumers: &[Consumer], timeout: Duration) {
     let _ = all_left.recv_timeout(timeout);
 }
 
-/// Announces that the process exits after `timeout`, even if the stop that follows has a longer one. Only the signal of
-/// `stop_lets_jobs_finish` depends on it.
+/// Announces that the process exits after `timeout`, even if the stop that follows has a longer one. Only the default
+/// grace period on a job queue depends on it.
 pub fn expect_exit(consumer: &Consumer, timeout: Duration) {
     let deadlines = Deadlines::after(timeout.min(crate::consumer::MAX_WAIT));
     consumer.0.shared.handlers.note_deadline(deadlines.handlers);
@@ -174,17 +172,10 @@ pub fn is_job_queue(consumer: &Consumer) -> bool {
     consumer.0.shared.with(|deliveries| deliveries.is_job_queue())
 }
 
-/// Returns whether failed and undecodable records are nacked or rejected unless an option says otherwise.
-pub fn nacks_by_default(consumer: &Consumer) -> bool {
-    let defaults = RunOptions::new().with_defaults(&consumer.0.shared.settings.handler_defaults);
-    is_job_queue(consumer) || defaults.is_ok_and(|options| options.on_error == FailureAction::Nack(None))
-}
-
-/// Returns whether a record handler with these options, and the defaults of `client`, holds the key of a failed record.
-/// A binding must then leave a failure to [`FailureAction::Default`] instead of nacking it.
-pub fn holds_keys(client: &Client, options: &RunOptions) -> bool {
-    let defaults: Vec<_> = client.cluster.settings().defaults(Scope::Handler).collect();
-    options.clone().with_defaults(&defaults).is_ok_and(|options| options.holds_keys(true))
+/// Returns whether a record handler with these options holds the key of a failed record. A binding must then leave a
+/// failure to [`FailureAction::Default`] instead of nacking it.
+pub fn holds_keys(options: &RunOptions) -> bool {
+    options.holds_keys(true)
 }
 
 /// Returns the delay that the consumer's `nack_backoff_ms` gives after this many deliveries, unless the option is 0.

@@ -5,7 +5,7 @@ use crate::consumer::notices::print_without_subscriber;
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, ErrorKind};
 use crate::named_enum::named_enum;
-use crate::record::{InvalidRecord, PayloadKind, RecordId};
+use crate::record::{InvalidRecord, RecordId};
 use crate::spelling::{advice, typed};
 use std::any::Any;
 use std::error::Error as StdError;
@@ -32,8 +32,6 @@ named_enum! {
         Panic = "panic",
         /// The batch cannot be decoded.
         Unreadable = "unreadable",
-        /// The record's payload kind differs from [`RunOptions::expect`](super::RunOptions::expect).
-        UnexpectedKind = "unexpected_kind",
         /// The consumer's codec cannot decode the record, or the record fails validation.
         Invalid = "invalid",
         /// The handler exceeded [`RunOptions::call_timeout`](super::RunOptions::call_timeout) or
@@ -322,16 +320,6 @@ impl Failure {
 
     pub(super) fn unreadable(shared: &ConsumerShared, ids: &[RecordId], error: Error) -> Self {
         Failure::new(shared, FailureReason::Unreadable, error, ids, 1)
-    }
-
-    pub(super) fn unexpected(
-        shared: &ConsumerShared,
-        id: RecordId,
-        expected: PayloadKind,
-        found: PayloadKind,
-    ) -> Self {
-        let text = format!("record {id} is {}, {} was expected", found.name(), expected.name());
-        Failure::new(shared, FailureReason::UnexpectedKind, failed(shared, text), &[id], 1)
     }
 }
 

@@ -236,7 +236,7 @@ impl Consumer {
         self.run_handler(options, handler).await
     }
 
-    async fn run_handler<W, H, F, E>(&self, options: RunOptions, handler: H) -> Result<()>
+    async fn run_handler<W, H, F, E>(&self, mut options: RunOptions, handler: H) -> Result<()>
     where
         W: Work,
         H: Fn(W, HandlerContext) -> F + Send + Sync + 'static,
@@ -249,7 +249,6 @@ impl Consumer {
                 .error(ErrorKind::FailedPrecondition, "run consumer")
                 .with_message("its batches go to a sink; start it without one"));
         }
-        let mut options = options.with_defaults(&shared.settings.handler_defaults)?;
         if options.has_unused_hold(W::IS_SINGLE) {
             warnings::check(shared, warnings::Usage::UnusedHold);
         }

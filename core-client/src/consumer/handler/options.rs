@@ -7,7 +7,7 @@ use crate::consumer::deliveries::{CallLimits, HandlerDemand, Order, SessionTerms
 use crate::error::Result;
 use crate::named_enum::named_enum;
 use crate::options::{OptionScope, OptionValue, Setting};
-use crate::record::{BatchLimits, PayloadKind};
+use crate::record::BatchLimits;
 use crate::retry::RetryPolicy;
 use crate::runtime::CancelToken;
 use futures::future::BoxFuture;
@@ -18,6 +18,8 @@ use std::time::Duration;
 /// A callback that chooses the action for each failed attempt.
 pub type OnFailure = Arc<dyn Fn(&Failure) -> FailureAction + Send + Sync>;
 
+/// The default of `hold_key_ms`.
+const DEFAULT_HOLD: Duration = Duration::from_secs(120);
 /// The shortest back-off of a held record, whose tries are not limited in number.
 const MIN_HOLD_DELAY: Duration = Duration::from_millis(50);
 
@@ -42,12 +44,9 @@ named_enum! {
 
 /// Options for [`Consumer::run_with`](crate::Consumer::run_with).
 ///
-/// By default, one handler runs at a time, without retries of its own. With an edition, failed and undecodable records
-/// are nacked, and return after a growing delay. Without one, failed records wait for the ack timeout, and an
-/// undecodable batch is acknowledged, with a warning and an event.
-///
-/// On a [job queue](crate::Client::create_queue), failed records are nacked by default, and invalid or undecodable ones
-/// are rejected.
+/// By default, one handler runs at a time, without retries of its own. Failed and undecodable records are nacked, and
+/// return after a growing delay. On a [job queue](crate::Client::create_queue), invalid or undecodable ones are
+/// rejected.
 ///
 /// # Examples
 /// ```
@@ -83,7 +82,6 @@ pub struct RunOptions {
     pub(super) order_by: OrderBy,
     /// Whether the application has chosen `ordered` or `order_by`.
     pub(super) is_order_set: bool,
-    is_order_by_set: bool,
     pub(super) batch_limits: BatchLimits,
     pub(super) retries: u32,
     pub(super) retry_base: Duration,
@@ -97,13 +95,9 @@ pub struct RunOptions {
     pub(super) on_failure: Option<OnFailure>,
     pub(super) report_failures: Option<ReportFailure>,
     pub(super) limits: CallLimits,
-    pub(super) expect: Option<PayloadKind>,
     pub(super) stop_timeout: Duration,
-    pub(super) stop_grace: Duration,
-    is_stop_grace_set: bool,
-    stop_lets_jobs_finish: bool,
-    is_jobs_finish_set: bool,
-    is_stop_wait_set: bool,
+    /// The default depends on the subscription.
+    pub(super) stop_grace: Option<Duration>,
     pub(super) until_caught_up: bool,
     pub(super) end_request: Option<CancelToken>,
     pub(crate) spawner: Option<Spawner>,
@@ -114,28 +108,22 @@ impl Default for RunOptions {
         RunOptions {
             concurrency: 1,
             ordered: true,
-            order_by: OrderBy::Shard,
+            order_by: OrderBy::Auto,
             is_order_set: false,
-            is_order_by_set: false,
             batch_limits: BatchLimits::default(),
             retries: 0,
             retry_base: Duration::from_millis(100),
             retry_max: Duration::from_secs(5),
             is_hold_set: false,
-            on_error: FailureAction::Skip,
+            on_error: FailureAction::Nack(None),
             is_on_error_set: false,
-            on_unreadable: FailureAction::Acknowledge,
+            on_unreadable: FailureAction::Nack(None),
             is_on_unreadable_set: false,
             on_failure: None,
             report_failures: None,
-            limits: CallLimits::default(),
-            expect: None,
+            limits: CallLimits { hold_key: DEFAULT_HOLD, ..CallLimits::default() },
             stop_timeout: Duration::from_secs(30),
-            stop_grace: Duration::ZERO,
-            is_stop_grace_set: false,
-            stop_lets_jobs_finish: false,
-            is_jobs_finish_set: false,
-            is_stop_wait_set: false,
+            stop_grace: None,
             until_caught_up: false,
             end_request: None,
             spawner: None,
@@ -172,25 +160,14 @@ impl RunOptions {
             "hold_key_ms" => self = self.hold_key(setting.millis()?),
             "on_error" => self = self.on_error(action(setting)?),
             "on_unreadable" => self = self.on_unreadable(action(setting)?),
-            "expect" => {
-                self.expect = match &*setting.text()? {
-                    "raw" => Some(PayloadKind::Raw),
-                    "hrecord" => Some(PayloadKind::HRecord),
-                    _ => None,
-                }
-            }
             "max_ack_extension_ms" => self.limits.max_extension = setting.millis()?,
-            "cancel_overdue" => self.limits.cancels_overdue = setting.bool()?,
             "call_timeout_ms" => self.limits.call_timeout = setting.millis()?,
             "max_overdue_ms" => self.limits.max_overdue = Some(setting.millis()?),
             "max_overdue_handlers" => self.limits.max_overdue_handlers = Some(setting.integer()?),
             "rerun_abandoned" => self.limits.reruns_abandoned = setting.bool()?,
             "until_caught_up" => self.until_caught_up = setting.bool()?,
             "stop_grace_ms" => self = self.stop_grace(setting.millis()?),
-            "stop_lets_jobs_finish" => self = self.stop_lets_jobs_finish(setting.bool()?),
-            "stop_waits_for_calls" => {
-                (self.limits.stop_waits_for_calls, self.is_stop_wait_set) = (setting.bool()?, true)
-            }
+            "stop_waits_for_calls" => self.limits.stop_waits_for_calls = setting.bool()?,
             "stop_timeout_ms" => self.stop_timeout = setting.millis()?,
             _ => self.batch_limits.set(setting)?,
         }
@@ -213,10 +190,11 @@ impl RunOptions {
         self
     }
 
-    /// Sets which records are handled in order. Default: [`OrderBy::Auto`] with an edition, otherwise
-    /// [`OrderBy::Shard`]. [`OrderBy::Key`] needs [`run_records_with`](crate::Consumer::run_records_with).
+    /// Sets which records are handled in order. Default: [`OrderBy::Auto`]. [`OrderBy::Key`] needs
+    /// [`run_records_with`](crate::Consumer::run_records_with).
     pub fn order_by(mut self, order_by: OrderBy) -> Self {
-        (self.order_by, self.is_order_set, self.is_order_by_set) = (order_by, true, true);
+        self.order_by = order_by;
+        self.is_order_set = true;
         self
     }
 
@@ -258,8 +236,7 @@ impl RunOptions {
         self
     }
 
-    /// Sets how long a failed record keeps its place in its key, instead of being nacked. Default: two minutes with
-    /// edition 2028, otherwise zero.
+    /// Sets how long a failed record keeps its place in its key, instead of being nacked. Default: two minutes.
     ///
     /// Meanwhile it is retried with the [back-off](Self::retry_pauses), within the same attempt. Later records of its
     /// key wait, and the handlers continue with other keys. After that time it is nacked, and they overtake it.
@@ -292,11 +269,10 @@ impl RunOptions {
         delay.unwrap_or(self.retry_max).max(MIN_HOLD_DELAY)
     }
 
-    /// Sets the action for a handler that fails or panics with no retry left, and for a record of an
-    /// unexpected kind. Default: [`FailureAction::Nack`] with an edition, otherwise [`FailureAction::Skip`].
+    /// Sets the action for a handler that fails or panics with no retry left. Default: [`FailureAction::Nack`].
     /// `Retry` retries indefinitely.
     pub fn on_error(mut self, action: FailureAction) -> Self {
-        self.on_error = action.or(FailureAction::Skip);
+        self.on_error = action.or(FailureAction::Nack(None));
         self.is_on_error_set = action != FailureAction::Default;
         self
     }
@@ -304,13 +280,9 @@ impl RunOptions {
     /// Sets the action for a batch that cannot be decoded. With [`run`](crate::Consumer::run), it applies
     /// once the handler has failed on that batch.
     ///
-    /// With an edition, the default is [`FailureAction::Nack`], which loses no record.
-    ///
-    /// Without one, it is [`FailureAction::Acknowledge`]. No consumer can read the batch, and leaving it
-    /// unacknowledged would block the checkpoint and occupy part of the ack window indefinitely. Its records
-    /// stay in the stream, and the event identifies them.
+    /// Default: [`FailureAction::Nack`], which loses no record.
     pub fn on_unreadable(mut self, action: FailureAction) -> Self {
-        self.on_unreadable = action.or(FailureAction::Acknowledge);
+        self.on_unreadable = action.or(FailureAction::Nack(None));
         self.is_on_unreadable_set = action != FailureAction::Default;
         self
     }
@@ -326,33 +298,8 @@ impl RunOptions {
             _ => (self.on_error, self.is_on_error_set),
         };
         // A record that always fails would keep the run from ending.
-        let stops = self.until_caught_up && !is_set && action != FailureAction::Acknowledge;
+        let stops = self.until_caught_up && !is_set;
         FailureRule { action: if stops { FailureAction::Stop } else { action }, is_set }
-    }
-
-    /// Applies the client's values to the options that are not set. They still count as defaults.
-    pub(super) fn with_defaults(mut self, values: &[(&str, &str)]) -> Result<Self> {
-        let defaults =
-            values.iter().try_fold(Self::new(), |options, (name, value)| options.set(name, *value))?;
-        if !self.is_on_error_set {
-            self.on_error = defaults.on_error;
-        }
-        if !self.is_on_unreadable_set {
-            self.on_unreadable = defaults.on_unreadable;
-        }
-        if !self.is_jobs_finish_set {
-            self.stop_lets_jobs_finish = defaults.stop_lets_jobs_finish;
-        }
-        if !self.is_stop_wait_set {
-            self.limits.stop_waits_for_calls = defaults.limits.stop_waits_for_calls;
-        }
-        if !self.is_order_by_set {
-            self.order_by = defaults.order_by;
-        }
-        if !self.is_hold_set {
-            self.limits.hold_key = defaults.limits.hold_key;
-        }
-        Ok(self)
     }
 
     /// Sets a callback that chooses the action for every failed attempt. It overrides `retries`, `on_error`
@@ -379,16 +326,9 @@ impl RunOptions {
     /// or waits for a retry. The handler is then cancelled, and its attempt fails with [`FailureReason::Timeout`].
     /// Default: 1 hour; zero disables both the extension and the limit.
     ///
-    /// Neither applies with a server that lacks the capability `work-queues`.
+    /// Neither applies with an upstream server.
     pub fn max_ack_extension(mut self, limit: Duration) -> Self {
         self.limits.max_extension = limit.min(MAX_WAIT);
-        self
-    }
-
-    /// Sets whether a handler is cancelled at [`max_ack_extension`](Self::max_ack_extension). Otherwise it keeps
-    /// running, and the server redelivers its records after the ack timeout. Default: true.
-    pub fn cancel_overdue(mut self, cancel: bool) -> Self {
-        self.limits.cancels_overdue = cancel;
         self
     }
 
@@ -400,32 +340,12 @@ impl RunOptions {
     }
 
     /// Sets how long running handlers may continue after a stop has begun, before they are
-    /// [signalled](crate::HandlerContext::stopping). It does not extend the timeout of the stop. Default: zero, unless
-    /// [`stop_lets_jobs_finish`](Self::stop_lets_jobs_finish) applies.
+    /// [signalled](crate::HandlerContext::stopping). It does not extend the timeout of the stop.
+    ///
+    /// Default: zero. On a job queue, the signal comes by default only for the last quarter of their time, at most two
+    /// seconds.
     pub fn stop_grace(mut self, grace: Duration) -> Self {
-        self.stop_grace = grace.min(MAX_WAIT);
-        self.is_stop_grace_set = true;
-        self
-    }
-
-    /// Sets whether a stop on a job queue [signals](crate::HandlerContext::stopping) the running calls only for the
-    /// last quarter of their time, at most two seconds. A given [`stop_grace`](Self::stop_grace) applies instead.
-    /// Default: true with edition 2028, otherwise false.
-    pub fn stop_lets_jobs_finish(mut self, lets_finish: bool) -> Self {
-        self.stop_lets_jobs_finish = lets_finish;
-        self.is_jobs_finish_set = true;
-        self
-    }
-
-    /// Whether the grace period of a stop follows its timeout on a job queue.
-    pub(super) fn lets_jobs_finish(&self) -> bool {
-        self.stop_lets_jobs_finish && !self.is_stop_grace_set
-    }
-
-    /// Restricts `run_records_with` to one payload kind; a record of another kind is a failure. By default
-    /// the handler receives every kind.
-    pub fn expect(mut self, kind: PayloadKind) -> Self {
-        self.expect = Some(kind);
+        self.stop_grace = Some(grace.min(MAX_WAIT));
         self
     }
 
@@ -452,7 +372,6 @@ impl RunOptions {
             if is_single { Usage::LimitsWithRecords } else { Usage::BatchWait(self.batch_limits.wait) };
         let usages = [
             self.batch_limits.is_set().then_some(limits),
-            (self.expect.is_some() && !is_single).then_some(Usage::ExpectWithBatches),
             (self.order_by == OrderBy::Key && !self.ordered).then_some(Usage::OrderByWithoutOrder),
         ];
         usages.into_iter().flatten()
@@ -506,7 +425,7 @@ impl FailureRule {
         let is_permanent = match reason {
             FailureReason::Unreadable => true,
             // A nacked batch returns in parts, until its invalid record is alone.
-            FailureReason::Invalid | FailureReason::UnexpectedKind => records == 1,
+            FailureReason::Invalid => records == 1,
             _ => false,
         };
         match self.action {
@@ -515,8 +434,6 @@ impl FailureRule {
                 (FailureAction::Reject, None)
             }
             _ if terms.is_job_queue => (FailureAction::Nack(None), None),
-            action @ FailureAction::Skip => (action, Some(Usage::Skip)),
-            action @ FailureAction::Acknowledge => (action, Some(Usage::UnreadableAcknowledged)),
             action if reason == FailureReason::Unreadable => (action, Some(Usage::UnreadableKept)),
             action => (action, None),
         }
@@ -539,9 +456,7 @@ impl fmt::Debug for RunOptions {
             .field("report_failures", &self.report_failures.is_some())
             .field("limits", &self.limits)
             .field("stop_grace", &self.stop_grace)
-            .field("stop_lets_jobs_finish", &self.stop_lets_jobs_finish)
             .field("until_caught_up", &self.until_caught_up)
-            .field("expect", &self.expect)
             .field("stop_timeout", &self.stop_timeout)
             .finish_non_exhaustive()
     }
@@ -564,7 +479,9 @@ mod tests {
         for row in option_table().iter().filter(|row| row.scope == OptionScope::Handler) {
             let other = match row.kind {
                 OptionKind::Integer { max, .. } => OptionValue::Integer(max),
-                OptionKind::Choice(words) => OptionValue::from(words[words.len() - 1]),
+                OptionKind::Choice(words) => {
+                    OptionValue::from(*words.iter().find(|word| **word != row.default).unwrap())
+                }
                 _ => OptionValue::Bool(row.default == "false"),
             };
             let changed = RunOptions::default().set(row.name, other).unwrap();
@@ -579,7 +496,6 @@ mod tests {
     #[test]
     fn defaults_rank_below_options_a_queue_and_the_end_of_a_run() {
         use FailureAction::{Acknowledge, Nack, Reject, Skip, Stop};
-        let defaults = [("on_error", "nack"), ("on_unreadable", "nack")];
         let plain = SessionTerms::default();
         let queue = SessionTerms { is_job_queue: true, has_dead_letter_stream: true, ..plain };
         for (options, terms, expected) in [
@@ -588,7 +504,6 @@ mod tests {
             (RunOptions::new().until_caught_up(true), plain, [Stop; 2]),
             (RunOptions::new().on_error(Skip).on_unreadable(Acknowledge), queue, [Skip, Acknowledge]),
         ] {
-            let options = options.with_defaults(&defaults).unwrap();
             let reasons = [FailureReason::Invalid, FailureReason::Unreadable];
             assert_eq!(reasons.map(|reason| options.rule(reason).apply(reason, 1, terms).0), expected);
         }

@@ -59,7 +59,7 @@ where
     let terms = shared.with(|deliveries| deliveries.terms());
     // The subscription is unknown before the first session.
     let may_be_queue = terms.is_none_or(|terms| terms.is_job_queue);
-    let has_grace = !options.stop_grace.is_zero() || (may_be_queue && options.lets_jobs_finish());
+    let has_grace = options.stop_grace.map_or(may_be_queue, |grace| !grace.is_zero());
     let stopping = if has_grace { CancelToken::new() } else { shared.handlers.stopping.child() };
     let signals =
         RunSignals::new(&shared.subscription, options.limits, stopping, options.end_request.clone());
@@ -106,10 +106,10 @@ where
 async fn signal_stop(shared: &ConsumerShared, signals: &RunSignals, options: &RunOptions) {
     let grace_ended = async {
         shared.handlers.stopping.cancelled().await;
-        if options.lets_jobs_finish() && shared.with(|deliveries| deliveries.is_job_queue()) {
+        if options.stop_grace.is_none() && shared.with(|deliveries| deliveries.is_job_queue()) {
             shared.handlers.deadline_approaches().await;
         } else {
-            tokio::time::sleep(options.stop_grace).await;
+            tokio::time::sleep(options.stop_grace.unwrap_or_default()).await;
         }
     };
     tokio::select! {

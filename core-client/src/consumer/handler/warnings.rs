@@ -13,11 +13,7 @@ use std::time::Duration;
 pub enum Usage {
     /// It nacks failed records without a delay of the application's choice.
     Nack,
-    /// It leaves failed records to the ack timeout, by default.
-    Skip,
-    /// It acknowledges a batch that cannot be decoded, by default.
-    UnreadableAcknowledged,
-    /// It leaves such a batch unacknowledged, by default.
+    /// It leaves a batch that cannot be decoded unacknowledged, by default.
     UnreadableKept,
     /// It waits this long for a batch to fill.
     BatchWait(Duration),
@@ -33,8 +29,6 @@ pub enum Usage {
     BlockingCall,
     /// Overdue calls occupy all slots.
     NoSlot,
-    /// A batch handler has `expect`.
-    ExpectWithBatches,
     /// A handler for single records has batch limits.
     LimitsWithRecords,
     /// An unordered run has `order_by`.
@@ -63,14 +57,6 @@ fn warning(usage: Usage, terms: SessionTerms) -> Option<&'static str> {
         Usage::Nack if terms.kind.announces_rules() && !terms.has_backoff => {
             "nacked records return almost at once, so a short outage repeats them many times or uses up their attempts; \
              set {backoff_base_ms} on the subscription"
-        }
-        Usage::Skip if terms.has_backoff || terms.has_dead_letter_stream => {
-            "failed records wait for the ack timeout before the subscription's back-off or delivery limit applies, \
-             because {on_error} is not set; set it to nack to apply them at once, or to skip to keep the wait"
-        }
-        Usage::UnreadableAcknowledged if terms.has_dead_letter_stream => {
-            "a batch that cannot be decoded is acknowledged and does not reach the dead-letter stream, because \
-             {on_unreadable} is not set; set it to reject to keep such batches, or to acknowledge to drop them"
         }
         Usage::UnreadableKept => {
             "a batch that cannot be decoded stays unacknowledged, and returns; set {on_unreadable} to acknowledge to \
@@ -107,7 +93,6 @@ fn warning(usage: Usage, terms: SessionTerms) -> Option<&'static str> {
         Usage::NoSlot => {
             "no handler can start, because more than {max_overdue_handlers} still run after their time limit"
         }
-        Usage::ExpectWithBatches => "{expect} has no effect: it needs a handler for single records",
         Usage::LimitsWithRecords => "batch limits have no effect: they need a handler for batches",
         Usage::OrderByWithoutOrder => "{order_by} has no effect, because {ordered} is false",
         Usage::UnusedHold => {

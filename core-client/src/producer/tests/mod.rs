@@ -1,7 +1,5 @@
 //! Tests of the pipelines against a model server.
 
-#![allow(deprecated, reason = "programs use the earlier ways to append")]
-
 mod leaving;
 mod model;
 mod observing;
@@ -248,9 +246,9 @@ async fn close_sends_accepted_records_and_refuses_later_ones() {
     }
     assert_eq!(producer.append(Record::raw("late")).await.unwrap_err().kind(), ErrorKind::Closed);
     assert_eq!(producer.try_append(Record::raw("late")).unwrap_err().kind(), ErrorKind::Closed);
-    let (error, batch, _) =
-        producer.try_append_many([Record::raw("late")].iter().collect(), Box::new(|_| {})).unwrap_err();
-    assert_eq!((error.kind(), batch.len()), (ErrorKind::Closed, 1));
+    let (error, _) =
+        producer.append_now(&[Record::raw("late")].iter().collect(), Box::new(|_| {})).err().unwrap();
+    assert_eq!(error.kind(), ErrorKind::Closed);
     let again = producer.close(Duration::ZERO).await.unwrap();
     assert_eq!(again.acknowledged, report.acknowledged, "closing again is harmless");
 }
@@ -305,10 +303,7 @@ fn a_runtime_that_goes_away_resolves_every_receipt_and_completion() {
             let sender = sender.clone();
             let mut batch = RecordBatch::default();
             batch.push(key, b"2");
-            producer
-                .try_append_many(batch, Box::new(move |outcome| sender.send(outcome).unwrap()))
-                .ok()
-                .unwrap();
+            producer.append_now(&batch, Box::new(move |outcome| sender.send(outcome).unwrap())).ok().unwrap();
         }
         (producer, receipt)
     });
@@ -318,8 +313,8 @@ fn a_runtime_that_goes_away_resolves_every_receipt_and_completion() {
         assert_eq!(outcome.errors.len(), 1, "{outcome:?}");
     }
     assert!(futures::executor::block_on(receipt).is_err());
-    let (error, _, _) =
-        producer.try_append_many([Record::raw("x")].iter().collect(), Box::new(|_| {})).unwrap_err();
+    let (error, _) =
+        producer.append_now(&[Record::raw("x")].iter().collect(), Box::new(|_| {})).err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Closed);
     assert_eq!(producer.pending().records, 0);
 }
@@ -340,19 +335,16 @@ async fn flow_control_waits_fails_or_times_out() {
     let (timed, _model) = build(super::WhenFull::WaitTimeout(Duration::from_millis(50)));
     let _receipts = timed.append_many([Record::raw("1"), Record::raw("2")].iter().collect()).await.unwrap();
     assert_eq!(timed.append(Record::raw("3")).await.unwrap_err().kind(), ErrorKind::Overloaded);
-    let (error, ..) =
-        timed.try_append_many([Record::raw("3")].iter().collect(), Box::new(|_| {})).unwrap_err();
+    let (error, ..) = timed.append_now(&[Record::raw("3")].iter().collect(), Box::new(|_| {})).err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Overloaded);
     let three: RecordBatch = [Record::raw("1"), Record::raw("2"), Record::raw("3")].iter().collect();
     assert_eq!(timed.append_many(three).await.unwrap_err().kind(), ErrorKind::InvalidArgument);
 
     let (waiting, model) = build(super::WhenFull::Wait);
     let _receipts = waiting.append_many([Record::raw("1"), Record::raw("2")].iter().collect()).await.unwrap();
-    let room = waiting.room(1, 1);
     let third = waiting.append(Record::raw("3"));
     model.down.store(false, SeqCst);
     third.await.unwrap().await.unwrap();
-    room.await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

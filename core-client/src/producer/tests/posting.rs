@@ -65,7 +65,7 @@ impl Outcomes {
         });
         // Borrowed records behave like a batch, which may have a tag.
         let posted = if index % 2 == 1 && batch.tag() == 0 {
-            producer.post_views(&batch.views().collect::<Vec<_>>(), done)
+            producer.post_in_place(&batch.views().collect::<Vec<_>>(), crate::producer::outcome::seeing(done))
         } else {
             producer.post(batch, done)
         };
@@ -204,7 +204,7 @@ async fn no_kind_of_append_overtakes_another() {
         }
         assert_eq!(producer.try_append(Record::raw("")).unwrap_err().kind(), ErrorKind::Overloaded);
     }
-    producer.drain().await;
+    producer.wait_for_posts().await;
     for append in appends {
         append.await.unwrap().unwrap().into_result().unwrap();
     }
@@ -378,7 +378,7 @@ fn runtime_shutdown_between_posts_leaves_no_pending_records() {
     });
     drop(runtime);
     let other = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    other.block_on(async { timeout(Duration::from_secs(20), producer.drain()).await.unwrap() });
+    other.block_on(async { timeout(Duration::from_secs(20), producer.wait_for_posts()).await.unwrap() });
     assert_eq!(producer.pending().records, 0);
 }
 

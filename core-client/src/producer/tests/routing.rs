@@ -138,7 +138,7 @@ async fn try_append_succeeds_after_a_background_shard_lookup() {
     let producer = producer_with_map(&model, small_batches(), half());
     let (sender, reported) = tokio::sync::oneshot::channel();
     let batch: RecordBatch = [Record::raw("3"), Record::raw("4").with_key("a")].iter().collect();
-    producer.try_append_many(batch, Box::new(move |outcome| sender.send(outcome).unwrap())).ok().unwrap();
+    producer.append_now(&batch, Box::new(move |outcome| sender.send(outcome).unwrap())).ok().unwrap();
     let outcome = reported.await.unwrap();
     assert_eq!(outcome.errors[0].0, 0..1);
     assert_eq!(outcome.errors[0].1.kind(), ErrorKind::Routing);

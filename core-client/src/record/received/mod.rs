@@ -385,14 +385,14 @@ impl ReceivedBatch {
 
     /// Returns the server's count of delivery attempts for these records, including this one. The first is 1.
     ///
-    /// It is `None` for a reader's batch, and if the server lacks the capability `work-queues`.
+    /// It is `None` for a reader's batch, and with an upstream server.
     pub fn delivery_count(&self) -> Option<u32> {
         self.0.delivery_count
     }
 
     /// Returns whether the records become dead letters if this delivery fails.
     ///
-    /// It is false without a delivery limit, with a server before 0.8, and if the consumer has no lease.
+    /// It is false without a delivery limit, with an upstream server, and if the consumer has no lease.
     pub fn is_last_attempt(&self) -> bool {
         self.0.is_last_attempt
     }

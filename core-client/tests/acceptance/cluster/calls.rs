@@ -5,9 +5,9 @@ use crate::wire_peer::{Reply, WirePeer};
 use futures::future::{BoxFuture, FutureExt as _, join_all};
 use hstream_testkit::{Ending, Flow, Link, Way, eventually, simulated_test};
 use hstreamdb::{
-    AlterSubscriptionOptions, Client, ClientBuilder, ConnectorKind, DeleteStreamOptions, Error, ErrorKind,
-    NodeAddress, Offset, RecordId, ResourceKind, Schema, Stat, StreamOptions, StreamRate,
-    SubscriptionOptions,
+    Client, ClientBuilder, DeleteStreamOptions, Error, ErrorKind, NodeAddress, Offset, RecordId,
+    StreamOptions, SubscriptionOptions,
+    admin::{AlterSubscriptionOptions, ConnectorKind, ResourceKind, Schema, Stat, StreamRate},
 };
 use hstreamdb_proto::api::{LookupShardReaderResponse, ServerNode};
 use prost::Message as _;
@@ -41,10 +41,10 @@ fn every_call() -> Vec<(&'static str, Call)> {
         };
         "admin_command_on" => |client| async { client.admin_command_on(&client.nodes()[0], "server status").await };
         "replica_notices" => |client| client.replica_notices();
-        "create_stream" => |client| client.create_stream("s", StreamOptions::new());
+        "create_stream" => |client| client.create_stream("s", StreamOptions::new().if_not_exists(false));
         "delete_stream" => |client| client.delete_stream("s", DeleteStreamOptions::new());
         "get_stream" => |client| client.get_stream("s");
-        "alter_stream" => |client| client.alter_stream("s", hstreamdb::AlterStreamOptions::new().retention_bytes(1));
+        "alter_stream" => |client| client.alter_stream("s", hstreamdb::admin::AlterStreamOptions::new().retention_bytes(1));
         "stream_storage" => |client| client.stream_storage("s");
         "list_producer_names" => |client| client.list_producer_names("s");
         "delete_producer_name" => |client| client.delete_producer_name("s", "job");
@@ -92,13 +92,10 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "pause_query" => |client| client.pause_query("q");
         "resume_query" => |client| client.resume_query("q");
         "delete_query" => |client| client.delete_query("q");
-        "execute_query" => |client| client.execute_query("sql");
         "parse_sql" => |client| client.parse_sql("sql");
         "list_views" => |client| client.list_views();
         "get_view" => |client| client.get_view("v");
         "delete_view" => |client| client.delete_view("v", true);
-        "execute_view_query" => |client| client.execute_view_query("sql");
-        "execute_view_query_with_namespace" => |client| client.execute_view_query_with_namespace("sql", "n");
         "register_schema" => |client| async {
             client.register_schema(&Schema { owner: "s".into(), columns: Vec::new() }).await
         };
@@ -121,7 +118,7 @@ fn every_call() -> Vec<(&'static str, Call)> {
         "run_connector" => |client| client.run_connector("c");
         "reset_connector_stream" => |client| client.reset_connector_stream("c", "s");
         "delete_connector" => |client| client.delete_connector("c");
-        "create_subscription" => |client| client.create_subscription("c", "s", SubscriptionOptions::new());
+        "create_subscription" => |client| client.create_subscription("c", "s", SubscriptionOptions::new().if_not_exists(false));
         "delete_subscription" => |client| client.delete_subscription("c", true);
         "get_subscription" => |client| client.get_subscription("c");
         "describe_subscription" => |client| client.describe_subscription("c");
@@ -159,8 +156,7 @@ fn some_node(client: &Client) -> NodeAddress {
 }
 
 /// A sample of non-idempotent calls, whose errors must report an unknown outcome.
-const ONCE: [&str; 5] =
-    ["admin_command", "admin_command_at", "create_stream", "create_subscription", "execute_query"];
+const ONCE: [&str; 4] = ["admin_command", "admin_command_at", "create_stream", "create_subscription"];
 /// A sample of read-only calls.
 const READS: [&str; 6] =
     ["describe_cluster", "echo", "list_streams", "lookup_shard", "subscription_exists", "get_stats"];
@@ -429,7 +425,7 @@ async fn p07_connector_calls_get_a_long_deadline() {
     address.set(peer.address()).unwrap();
     let client = client_builder().url(format!("hstream://{}", peer.address()));
     let client = soon(client.connect()).await.unwrap();
-    let source = hstreamdb::ConnectorKind::Source;
+    let source = hstreamdb::admin::ConnectorKind::Source;
     soon(client.connector_spec(source.clone(), "x")).await.unwrap();
     soon(client.create_connector("c", source, "x", "{}")).await.unwrap();
     soon(client.alter_connector_config("c", "{}")).await.unwrap();

@@ -97,7 +97,8 @@ async fn p10_every_status_and_code_becomes_its_error() {
             None => "words of the store".to_owned(),
         };
         proxy.answer("CreateStream", expected.status, &words);
-        let error = soon(client.create_stream("s", StreamOptions::new())).await.unwrap_err();
+        let error =
+            soon(client.create_stream("s", StreamOptions::new().if_not_exists(false))).await.unwrap_err();
         assert_eq!(error.kind(), expected.kind, "{name}: {error}");
         assert_eq!(error.is_retryable(), expected.retryable, "{name}");
         assert_eq!(error.may_have_been_applied(), expected.applied, "{name}");

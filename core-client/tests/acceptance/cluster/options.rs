@@ -23,7 +23,8 @@ async fn p22_unknown_options_are_refused_with_the_known_ones_in_every_scope() {
         let error = result.unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidArgument);
         assert!(error.message().starts_with("unknown option; the options are "), "{error}");
-        let known: Vec<_> = option_table().iter().filter(|row| row.scope == scope).collect();
+        let known: Vec<_> =
+            option_table().iter().filter(|row| row.scope == scope && row.is_listed()).collect();
         assert!(!known.is_empty());
         for row in known {
             assert!(error.message().contains(row.name), "{} of {}: {error}", row.name, scope.name());
@@ -36,7 +37,7 @@ fn p22_invalid_values_name_the_option_and_its_range() {
     for (name, value, reason) in [
         ("request_timeout_ms", "0", "0 is outside 1 to"),
         ("channels_per_node", "65", "65 is outside 1 to 64"),
-        ("tls", "maybe", "true or false"),
+        ("lazy_connect", "maybe", "true or false"),
     ] {
         let error = client_builder().set(name, value).unwrap_err();
         assert_eq!((error.kind(), error.resource()), (ErrorKind::InvalidArgument, Some(name)));

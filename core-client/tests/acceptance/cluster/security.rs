@@ -187,10 +187,7 @@ async fn p12_tls_to_an_ipv6_address_is_checked_by_that_address() {
     let node = tls_node(&authority, "::1", data.path()).await;
     let builder = |authority: &Authority| {
         client_builder()
-            .host(format!("[::1]:{}", node.address().port()))
-            .unwrap()
-            .tls(true)
-            .unwrap()
+            .url(format!("hstreams://[::1]:{}", node.address().port()))
             .ca_pem(authority.text("ca.pem"))
             .unwrap()
             .identity_pem(authority.text("client.pem"), authority.text("client.key"))

@@ -74,7 +74,7 @@ async fn p17_skipped_record_is_redelivered_without_blocking_others() {
     let (_node, client, ids) = node_with(&["a", "bad", "panic", "b"], 1).await;
     let consumer = client.consumer("sub").start().await.unwrap();
     let handler = Handler::default();
-    run_until(&consumer, RunOptions::new(), &handler, 6).await;
+    run_until(&consumer, RunOptions::new().on_error(FailureAction::Skip), &handler, 6).await;
     let calls: Vec<_> = handler.calls().into_iter().map(|(call, _)| call).collect();
     let mut first = calls.clone();
     // On a busy machine a redelivery may arrive before the last record's first delivery.
@@ -149,28 +149,12 @@ async fn p17_a_callback_decides_about_every_try() {
 }
 
 #[simulated_test]
-async fn p17_a_record_of_an_unexpected_kind_is_seen_or_a_failure() {
+async fn p17_a_handler_receives_records_of_every_kind() {
     let (_node, client, ids) = node_with(&["a"], 600).await;
     let producer = client.producer("s").build().await.unwrap();
     let json = hstreamdb::Record::hrecord_json(r#"{"a": 1}"#).unwrap();
     let json = soon(producer.append(json.with_key("k")).await.unwrap()).await.unwrap();
 
-    let consumer = client.consumer("sub").start().await.unwrap();
-    let handler = Handler::default();
-    let expecting = RunOptions::new().expect(PayloadKind::Raw);
-    let run = {
-        let handler = handler.clone();
-        consumer.run_records_with(expecting.on_error(FailureAction::Stop), move |record, context| {
-            let handler = handler.clone();
-            async move { handler.handle(record, context) }
-        })
-    };
-    let error = soon(run).await.unwrap_err();
-    let text = error.to_string();
-    assert!(text.contains(&json.to_string()) && text.contains("hrecord") && text.contains("raw"), "{text}");
-    assert_eq!(handler.calls(), [("a".to_owned(), 1)]);
-
-    // Without an expected record type, the handler receives the record.
     let consumer = client.consumer("sub").start().await.unwrap();
     let kinds = Arc::new(Mutex::new(Vec::new()));
     let run = tokio::spawn({
@@ -184,14 +168,14 @@ async fn p17_a_record_of_an_unexpected_kind_is_seen_or_a_failure() {
                 .await
         }
     });
-    eventually("the record", GRACE, || async { (!kinds.lock().unwrap().is_empty()).then_some(()) }).await;
-    assert_eq!(*kinds.lock().unwrap(), [(json, PayloadKind::HRecord)], "{ids:?}");
+    eventually("the records", GRACE, || async { (kinds.lock().unwrap().len() == 2).then_some(()) }).await;
+    assert_eq!(*kinds.lock().unwrap(), [(ids[0], PayloadKind::Raw), (json, PayloadKind::HRecord)]);
     consumer.stop(GRACE).await.unwrap();
     soon(run).await.unwrap().unwrap();
 }
 
 #[simulated_test]
-async fn p17_undecodable_batch_is_reported_and_skipped() {
+async fn p17_undecodable_batch_is_reported_and_kept() {
     for per_record in [true, false] {
         let (mut node, client, ids) = node_with(&["a"], 600).await;
         let poison = api::BatchedRecord {
@@ -242,9 +226,9 @@ async fn p17_undecodable_batch_is_reported_and_skipped() {
         let (first, records, error) = reported.expect("an event");
         assert_eq!((first.unwrap().batch_id, records), (unreadable[0].batch_id, 3));
         assert_eq!(error.kind(), ErrorKind::Codec);
-        let marker = node.append_batches("s", ids[0].shard_id, 1, 1).await;
         let next = client.consumer("sub").start().await.unwrap();
-        assert_eq!(receive(&next, 1).await, marker, "it does not come again: {after:?}");
+        let again = soon(next.next_batch()).await.unwrap().unwrap();
+        assert_eq!(again.ids()[0].batch_id, unreadable[0].batch_id, "it comes again, unlike {after:?}");
     }
 }
 

@@ -1,7 +1,5 @@
 //! Points 1, 2, 3, 8, 9, 13, 14 and 15: receipts, order, close, flow control, batches, shard maps.
 
-#![allow(deprecated, reason = "programs use the earlier ways to append")]
-
 mod batches;
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, client_builder, soon};
@@ -87,7 +85,7 @@ async fn everything_resolves(proxy: &RpcProxy, end: impl AsyncFnOnce(Client, Pro
             assert_eq!((outcome.ids.len(), failed), (3, 3), "{outcome:?}");
             calls.fetch_add(1, SeqCst);
         };
-        producer.try_append_many(numbered(0..3, ""), Box::new(done)).ok().unwrap();
+        hstreamdb::bindings::append_now(&producer, &numbered(0..3, ""), Box::new(done)).ok().unwrap();
     }
     let many = producer.append_many(numbered(0..3, "")).await.unwrap();
     let flush = tokio::spawn({

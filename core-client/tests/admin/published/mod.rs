@@ -169,8 +169,6 @@ impl Node {
             "GetView" => get_view(api::GetViewRequest),
             "DeleteView" => delete_view(api::DeleteViewRequest),
             "ExecuteViewQuery" => execute_view_query(api::ExecuteViewQueryRequest),
-            "ExecuteViewQueryWithNamespace"
-                => execute_view_query_with_namespace(api::ExecuteViewQueryWithNamespaceRequest),
             "RegisterSchema" => register_schema(api::Schema),
             "GetSchema" => get_schema(api::GetSchemaRequest),
             "UnregisterSchema" => unregister_schema(api::UnregisterSchemaRequest),

@@ -163,7 +163,7 @@ impl State {
                 extra,
             );
         }
-        let view = word_after(&request.sql, "FROM").unwrap_or_default().to_owned();
+        let view = word_after(&request.sql, "FROM").unwrap_or_default().trim_end_matches(';').to_owned();
         let select = api::ExecuteViewQuerySql { view };
         Ok(api::ParseSqlResponse { sql: Some(api::parse_sql_response::Sql::EvqSql(select)) })
     }
@@ -194,8 +194,8 @@ impl State {
     }
 
     /// Only the node that owns the view's query has its content.
-    fn select(&mut self, node: usize, sql: &str, prefix: &str) -> Answer<api::ExecuteViewQueryResponse> {
-        let view = format!("{prefix}{}", word_after(sql, "FROM").unwrap_or_default());
+    fn select(&mut self, node: usize, sql: &str) -> Answer<api::ExecuteViewQueryResponse> {
+        let view = word_after(sql, "FROM").unwrap_or_default().trim_end_matches(';').to_owned();
         let here = |view: &api::View| self.owner(ResourceType::ResQuery, &view.query_name) == node;
         if !self.views.get(&view).is_some_and(here) {
             return no_view(view);
@@ -211,15 +211,7 @@ impl State {
         node: usize,
         request: api::ExecuteViewQueryRequest,
     ) -> Answer<api::ExecuteViewQueryResponse> {
-        self.select(node, &request.sql, "")
-    }
-
-    pub fn execute_view_query_with_namespace(
-        &mut self,
-        node: usize,
-        request: api::ExecuteViewQueryWithNamespaceRequest,
-    ) -> Answer<api::ExecuteViewQueryResponse> {
-        self.select(node, &request.sql, &request.namespace)
+        self.select(node, &request.sql)
     }
 
     pub fn register_schema(&mut self, _: usize, request: api::Schema) -> Answer<()> {

@@ -19,7 +19,7 @@ struct Order {
 #[tokio::main]
 async fn main() -> Result<()> {
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
-    let client = Client::builder().url(url).edition(2028).await?;
+    let client = Client::builder().url(url).await?;
     // A subscription remembers its acknowledgements. Recreate it so that every run starts at the first order.
     let in_any_case = DeleteSubscriptionOptions::new().force(true).ignore_missing(true);
     client.delete_subscription_with(SUBSCRIPTION, in_any_case).await?;

@@ -23,7 +23,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     opentelemetry::global::set_tracer_provider(provider.clone());
 
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
-    let client = Client::builder().url(url).edition(2028).tracing(true).await?;
+    let client = Client::builder().url(url).tracing(true).await?;
     client.create_queue("shop_orders", QueueOptions::new()).await?;
     client.create_stream("shop_invoices", StreamOptions::new()).await?;
 

@@ -23,7 +23,7 @@ struct Order {
 #[tokio::main]
 async fn main() -> Result<()> {
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
-    let client = Client::builder().url(url).edition(2028).await?;
+    let client = Client::builder().url(url).await?;
     client.create_stream(STREAM, StreamOptions::new()).await?;
 
     let producer = client.producer(STREAM).await?;

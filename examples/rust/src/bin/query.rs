@@ -10,7 +10,7 @@ const LARGE: &str = "SELECT item, quantity FROM example_orders WHERE quantity > 
 #[tokio::main]
 async fn main() -> Result<()> {
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
-    let client = Client::builder().url(url).edition(2028).await?;
+    let client = Client::builder().url(url).await?;
 
     // Each row is a JSON object.
     for row in client.execute(TOTALS, ()).await?.all().await? {

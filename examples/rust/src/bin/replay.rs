@@ -14,7 +14,7 @@ struct Order {
 #[tokio::main]
 async fn main() -> Result<()> {
     let url = env::var("HSTREAM_URL").unwrap_or_else(|_| "hstream://127.0.0.1:6570".into());
-    let client = Client::builder().url(url).edition(2028).await?;
+    let client = Client::builder().url(url).await?;
 
     let mut totals = BTreeMap::<String, u32>::new();
     // A reader needs no subscription. Without `until`, it would wait for new records.

@@ -9,7 +9,7 @@ const STREAM: &str = "example_orders";
 async fn main() -> Result<(), Box<dyn Error>> {
     // The server uses a free port and a temporary directory.
     let mut server = Server::start().await?;
-    let client = server.client().edition(2028).await?;
+    let client = server.client().await?;
     client.create_stream(STREAM, StreamOptions::new()).await?;
     let producer = client.producer(STREAM).await?;
     let receipt = producer.append(Record::raw("2 apples").with_key("alice")).await?;

@@ -4,7 +4,6 @@
 //! server's lexer and parser.
 
 mod options;
-mod relations;
 mod row_change;
 mod statement_kind;
 mod token;
@@ -12,8 +11,6 @@ mod token;
 #[doc(hidden)]
 pub use options::{sets_option, with_option};
 #[doc(hidden)]
-pub use relations::sources;
-#[doc(hidden)]
-pub use row_change::{RowChange, relation_name, unknown_outcome_warning};
+pub use row_change::{RowChange, relation_name};
 pub use statement_kind::{StatementKind, is_read};
 pub use token::{Token, TokenKind, code, quote_name, tokens, without_comments};

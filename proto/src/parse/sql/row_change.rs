@@ -1,6 +1,5 @@
 //! Recognises the statements that change rows, and finds their target.
 
-use super::options::with_option;
 use super::token::{Token, code};
 
 /// An `INSERT`, `UPDATE`, `DELETE` or `TRUNCATE`. The statement can still be invalid.
@@ -27,16 +26,6 @@ impl RowChange {
     }
 }
 
-/// Returns the warning for a statement that has returned record ids, if it is an `UPDATE` or `DELETE` without the
-/// option `WAIT`.
-pub fn unknown_outcome_warning(sql: &str) -> Option<&'static str> {
-    let is_change = code(sql).next().is_some_and(|verb| verb.is("UPDATE") || verb.is("DELETE"));
-    (is_change && with_option(sql, "WAIT", "TRUE") != sql).then_some(
-        "the change is stored, but its outcome is unknown: it has no effect if its row is missing, its condition is false or \
-         an expression fails; add WITH (WAIT = TRUE) for the row count or the error, or WITH (WAIT = FALSE) to accept that",
-    )
-}
-
 /// Reads the name of a stream, table or view, and drops its schema.
 pub fn relation_name<'a>(
     tokens: &mut std::iter::Peekable<impl Iterator<Item = Token<'a>>>,
@@ -51,18 +40,6 @@ pub fn relation_name<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn only_an_update_or_deletion_that_has_not_chosen_to_wait_has_a_warning() {
-        for (sql, warns) in [
-            ("update t SET wait = 1 WHERE k = 1;", true),
-            ("DELETE FROM t WHERE k = 1", true),
-            ("DELETE FROM t WHERE k = 1 WITH (wait = false);", false),
-            ("INSERT INTO t VALUES (1)", false),
-        ] {
-            assert_eq!(unknown_outcome_warning(sql).is_some(), warns, "{sql}");
-        }
-    }
 
     #[test]
     fn the_target_of_a_change_has_no_quotes_and_no_schema() {

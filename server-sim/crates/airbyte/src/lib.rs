@@ -10,15 +10,9 @@
 //! | `postgres` | connections to PostgreSQL |
 #![forbid(unsafe_code)]
 
-#[doc(hidden)]
 pub mod failure;
-#[doc(hidden)]
 pub mod output;
-#[doc(hidden)]
 pub mod permissions;
-#[doc(hidden)]
 pub mod postgres;
-#[doc(hidden)]
 pub mod settings;
-#[doc(hidden)]
 pub mod tls;

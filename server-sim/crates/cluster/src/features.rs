@@ -18,7 +18,9 @@ pub fn listed(features: &FeatureNames) -> String {
 /// The needed features that some nodes lack. It is displayed as the rest of a sentence such as "the query needs …".
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Shortfall {
+    /// The features that at least one node lacks.
     pub features: FeatureNames,
+    /// The nodes that lack at least one feature.
     pub nodes: BTreeSet<NodeId>,
 }
 

@@ -7,7 +7,6 @@
 
 pub mod bootstrap;
 mod config;
-#[doc(hidden)]
 pub mod features;
 pub mod gossip;
 pub mod listener;
@@ -15,7 +14,6 @@ mod member;
 pub mod net;
 pub mod ownership;
 mod peers;
-#[doc(hidden)]
 pub mod releases;
 mod seed;
 pub mod swim;

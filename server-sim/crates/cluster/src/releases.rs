@@ -3,7 +3,7 @@
 use crate::{Members, NodeId};
 
 /// The major and the minor version of the preceding release.
-pub const PRECEDING: (u32, u32) = (0, 9);
+pub const PRECEDING: (u32, u32) = (1, 0);
 
 /// Whether a node of this version must not share a cluster with this one. An unreadable version passes.
 pub fn is_too_old(version: &str) -> bool {
@@ -35,7 +35,7 @@ pub struct OlderNode {
 impl OlderNode {
     /// The remedy if the older node was there first, as a clause.
     pub const UPGRADE_ADVICE: &str =
-        "upgrade all nodes to 0.9.0 first, or stop all older nodes before you start this one";
+        "upgrade all nodes to 1.0.0 first, or stop all older nodes before you start this one";
     /// The remedy if the older node has joined this one, as a clause.
     pub const STOP_ADVICE: &str =
         "stop that node and upgrade it, because it ignores the settings of later releases";
@@ -43,7 +43,6 @@ impl OlderNode {
 
 impl Members {
     /// Returns the nodes that are too old for this one, unless they are dead or have left.
-    #[doc(hidden)]
     pub fn older_nodes(&self) -> impl Iterator<Item = OlderNode> {
         let older = self.nodes.values().filter(|node| is_too_old(&node.version) && !self.is_gone(node.id));
         older.map(|node| OlderNode {
@@ -72,9 +71,9 @@ mod tests {
     fn older_node_gets_no_resources_and_is_reported_until_it_is_gone() {
         let nodes = [
             (1, "1.10.0-rc.1", MemberState::Alive),
-            (2, "0.9.0", MemberState::Alive),
+            (2, "1.0.0", MemberState::Alive),
             (3, "", MemberState::Alive),
-            (4, "0.8.0", MemberState::Alive),
+            (4, "0.9.0", MemberState::Alive),
             (5, "0.1.0", MemberState::Suspect),
             (6, "0.6.0", MemberState::Down),
             (7, "0.6.0", MemberState::Left),

@@ -2,7 +2,7 @@
 
 use super::definition::{DEFINITIONS, Definition};
 use super::programs::{NodePrograms, PROGRAMS};
-use hstream_store::{Mirror, StoreError, Versioned};
+use hstream_store::{MirrorState, StoreError, Versioned};
 use hstream_task::{Health, Status, TaskCatalog, TaskEntries};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ impl Deref for Catalog {
     }
 }
 
-impl Mirror for Catalog {
+impl MirrorState for Catalog {
     type Error = StoreError;
 
     /// Skips a definition that this release cannot read, so that the other connectors still run.

@@ -14,7 +14,6 @@ impl Connectors {
     ///
     /// # Errors
     /// An error of the store.
-    #[doc(hidden)]
     pub async fn config_warnings(&self, connector: &Definition) -> Result<Vec<String>> {
         let stored = checkpoint::list(&*self.context.meta, &connector.saved(), KEY).await?;
         Ok(stored.first().and_then(|(_, value)| serde_json::from_slice(value).ok()).unwrap_or_default())

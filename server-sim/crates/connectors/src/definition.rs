@@ -3,13 +3,12 @@
 use super::airbyte::{Description, Extension};
 use super::manifest::{INJECTED_MANIFEST, injected_secrets};
 use super::registry::{self, ConnectorKind};
-use super::releases;
 use super::secrets::{SecretPaths, Secrets};
 use super::settings::{Config, Members, Settings};
 use super::view_feed::feed_name;
 use bytes::Bytes;
 use hstream_cluster::features::FeatureNames;
-use hstream_records::internal::SchemaColumn;
+use hstream_records::SchemaColumn;
 use hstream_store::StoreError;
 use hstream_streams::stream::holds::{ReaderId, ReaderKind};
 use hstream_task::{Intent, TaskDefinition, decode_definition, new_task, producer};
@@ -24,6 +23,8 @@ pub(super) const DEFINITIONS: &str = "io/connector/";
 pub const TASKS: &str = "io/task/";
 /// Format version of definitions. A release ignores connectors with a higher version.
 const FORMAT: u32 = 1;
+/// Releases 0.8 to 1.0 append this to the stored name of the program if the connector has certain settings.
+const TARGET_SUFFIX: &str = " of release 0.8";
 
 /// The cause of a pause that no user has requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -170,17 +171,14 @@ impl Definition {
     }
 
     pub(super) fn encode(&self) -> Result<Bytes, StoreError> {
-        let mut stored = self.clone();
-        if releases::has_new_setting(&self.config, self.is_included()) {
-            stored.target = releases::marked(&self.target);
-        }
-        let text = serde_json::to_vec(&stored);
+        let text = serde_json::to_vec(self);
         text.map(Bytes::from).map_err(|error| StoreError::Io(format!("connector {}: {error}", self.name)))
     }
 
     pub(super) fn decode(key: &str, value: &[u8]) -> Result<Definition, StoreError> {
         let stored: Definition = decode_definition(key, value, FORMAT, "connector")?;
-        Ok(Definition { target: releases::unmarked(&stored.target).to_owned(), ..stored })
+        let target = stored.target.strip_suffix(TARGET_SUFFIX).unwrap_or(&stored.target).to_owned();
+        Ok(Definition { target, ..stored })
     }
 
     /// Returns the server's settings for this connector.
@@ -211,7 +209,6 @@ impl Definition {
     }
 
     /// Returns the identity of a sink among the readers of its streams.
-    #[doc(hidden)]
     pub fn reader_id(&self) -> ReaderId {
         ReaderId { kind: ReaderKind::Connector, name: self.name.clone(), instance: self.created_ms }
     }
@@ -299,13 +296,13 @@ mod tests {
     }
 
     #[test]
-    fn a_new_setting_changes_only_the_stored_name_of_the_program() {
+    fn the_suffix_of_a_stored_program_name_is_read_and_not_written() {
         let mut sink = Definition::new("out".to_owned(), ConnectorKind::Sink, "lake".to_owned(), 1);
-        let stored = |sink: &Definition| serde_json::from_slice::<Value>(&sink.encode().unwrap()).unwrap();
-        assert_eq!(stored(&sink)["target"], "lake");
         sink.config.ours.insert("keep_position".to_owned(), true.into());
-        assert_eq!(stored(&sink)["target"], "lake of release 0.8");
-        assert_eq!(Definition::decode("key", &sink.encode().unwrap()).unwrap(), sink);
+        let mut stored: Value = serde_json::from_slice(&sink.encode().unwrap()).unwrap();
+        assert_eq!(stored["target"], "lake");
+        stored["target"] = json!("lake of release 0.8");
+        assert_eq!(Definition::decode("key", stored.to_string().as_bytes()).unwrap(), sink);
     }
 
     #[test]

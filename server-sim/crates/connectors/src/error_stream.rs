@@ -141,14 +141,6 @@ impl ErrorStream {
     }
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ErrorStream`")]
-pub type Notes = ErrorStream;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ErrorEntry`")]
-pub type Note = ErrorEntry;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -11,7 +11,6 @@ use std::collections::HashSet;
 
 impl Connectors {
     /// Returns the state of each table of a connector, its warnings and its retries. Works on any node.
-    #[doc(hidden)]
     pub async fn health(&self, shown: &ConnectorInfo) -> Health {
         let ConnectorInfo { definition, status, .. } = shown;
         let mut health = self.health_with_inputs(definition, status.activity).await;
@@ -22,7 +21,6 @@ impl Connectors {
 
     /// Explains why changes of a source are missing, from its failure or pause until it has caught up. Works on any
     /// node.
-    #[doc(hidden)]
     pub fn stopped_source(&self, name: &str) -> Option<String> {
         let source = self.manager.definition(name)?;
         stop_reason(&source, self.current_status(&source).activity)
@@ -30,7 +28,6 @@ impl Connectors {
     }
 
     /// Returns the time at which a source that retries by itself has first failed, until it has caught up.
-    #[doc(hidden)]
     pub fn failing_since_ms(&self, name: &str) -> Option<u64> {
         let source =
             self.manager.definition(name).filter(|source| source.intent.wanted == DesiredState::Running)?;

@@ -19,7 +19,6 @@ pub(crate) const SHARES_VOLUME: &str = "HSTREAM_SHARES_VOLUME";
 
 impl Registry {
     /// Notes that the export directory is on the store's volume, so that file sinks leave its reserve.
-    #[doc(hidden)]
     pub fn share_store_volume(&mut self) {
         let files = self.programs().find(|one| one.target == included_name("files"));
         if let Some(mut files) = files.map(|files| Program::clone(files)) {
@@ -30,7 +29,6 @@ impl Registry {
 
     /// Adds the included connectors. They may connect only to `hosts`, and write only below the absolute path
     /// `exports`.
-    #[doc(hidden)]
     pub fn include(&mut self, hosts: &[String], exports: Option<&Path>) {
         let Some(folder) = self.included_folder() else {
             return tracing::warn!(
@@ -42,7 +40,6 @@ impl Registry {
 
     /// Returns the absolute directory of the included programs. `PATH` is not searched, because it may have another
     /// release.
-    #[doc(hidden)]
     pub fn included_folder(&self) -> Option<PathBuf> {
         if let Some(folder) = &self.included_path {
             return std::path::absolute(folder).ok();

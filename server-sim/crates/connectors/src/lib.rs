@@ -33,7 +33,6 @@
 //! | `source` | runs a source |
 //! | `sink` | runs a sink |
 //! | `mirrored` | finds the source and the streams of a sink with `source` |
-//! | `releases` | the suffix of release 0.8 on stored program names |
 //! | `sink_readers` | the holds of sinks, and the records that they lose |
 //! | `webhook` | the source that stores HTTP requests |
 //! | `source_schemas` | finds the schema that a source declares for a stream |
@@ -46,11 +45,8 @@
 //! | `airbyte` | the Airbyte protocol: messages, catalogs, states, short commands |
 //! | `process` | starts, monitors and stops child processes |
 //! | `task_log` | the log file of one connector |
-//!
-//! The hidden modules are public only because `hstream_server::io` exported them in release 0.6 Connectors.
 #![warn(missing_docs)]
 
-#[doc(hidden)]
 pub mod airbyte;
 mod catalog;
 mod cleanup;
@@ -59,8 +55,6 @@ mod configuring;
 mod connector;
 mod context;
 mod definition;
-mod deprecated;
-#[doc(hidden)]
 pub mod error_stream;
 mod extension_commands;
 mod features;
@@ -74,30 +68,23 @@ mod manifest;
 mod mirrored;
 mod paused_start;
 mod placement;
-#[doc(hidden)]
 pub mod process;
 mod programs;
 pub mod registry;
-mod releases;
 mod requested;
 mod rerunning;
 mod restored;
 mod retention;
 mod rights;
-#[doc(hidden)]
 pub mod run;
 mod run_loop;
 mod run_slots;
 mod schedule;
 mod scratch_dir;
-#[doc(hidden)]
 pub mod secrets;
-#[doc(hidden)]
 pub mod settings;
-#[doc(hidden)]
 pub mod sink;
 mod sink_readers;
-#[doc(hidden)]
 pub mod source;
 mod source_cleanup;
 mod source_schemas;
@@ -105,7 +92,6 @@ mod specs;
 mod status;
 mod suggestions;
 mod supervision;
-#[doc(hidden)]
 pub mod task_log;
 #[cfg(test)]
 mod tests;
@@ -114,28 +100,16 @@ pub mod units;
 mod upstream_options;
 pub mod view_feed;
 mod view_sinks;
-#[doc(hidden)]
 pub mod webhook;
 
+pub use catalog::TABLE_SETS;
 pub use context::ConnectorsStart;
-#[doc(hidden)]
 pub use definition::{Definition, TASKS};
+pub use features::{DELETE_MISSING_ROWS, SOURCE_PURPOSES};
 pub use inspection::Subject;
 pub use manager::{ConnectorCounters, ConnectorInfo, Connectors};
+pub use paused_start::{pause_all_at_start, pause_before_start};
 pub use registry::{ConnectorKind, Program, Registry};
+pub use restored::RESTORED_SINKS;
 pub use sink::SinkLag;
-pub use status::ConnectorStatus;
-
-/// Items that only the server uses.
-#[doc(hidden)]
-pub mod internal {
-    pub use super::catalog::TABLE_SETS;
-    pub use super::features::{DELETE_MISSING_ROWS, SOURCE_PURPOSES};
-    pub use super::paused_start::{pause_all_at_start, pause_before_start};
-    pub use super::restored::RESTORED_SINKS;
-    pub use super::status::problems;
-}
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use deprecated::*;
+pub use status::{ConnectorStatus, problems};

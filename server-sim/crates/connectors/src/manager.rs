@@ -16,7 +16,7 @@ use async_trait::async_trait;
 use hstream_cluster::NodeId;
 use hstream_cluster::features::FeatureNames;
 use hstream_cluster::ownership::placement::place;
-use hstream_cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
+use hstream_cluster::ownership::{Candidate, Claim, Fitness, Kind, ResourceHandler};
 use hstream_records::commit_log::SourceLog;
 use hstream_store::{MetaMirror, concurrently, now_ms};
 use hstream_streams::error::{Class, Result, ServerError};
@@ -170,7 +170,6 @@ impl Connectors {
     ///
     /// # Errors
     /// An error of the store.
-    #[doc(hidden)]
     pub async fn written_streams(&self, connector: &Definition) -> Result<Vec<String>> {
         let Ok(settings) = connector.settings() else { return Ok(Vec::new()) };
         let mut streams = match (connector.kind, settings.stream.or_else(|| webhook::stream(connector))) {
@@ -185,13 +184,11 @@ impl Connectors {
     }
 
     /// Returns the streams that a sink reads.
-    #[doc(hidden)]
     pub fn input_streams(&self, sink: &Definition) -> Vec<String> {
         self.context.input_streams(sink)
     }
 
     /// Returns the sink that is this reader of a stream.
-    #[doc(hidden)]
     pub fn of_reader(&self, reader: &ReaderId) -> Option<Arc<Definition>> {
         self.context.of_reader(reader)
     }
@@ -521,7 +518,7 @@ impl Connectors {
 }
 
 #[async_trait]
-impl Keeper for Connectors {
+impl ResourceHandler for Connectors {
     fn fitness(&self, name: &str, node: Candidate) -> Fitness {
         let catalog = self.context.catalog.read();
         let program =

@@ -9,7 +9,7 @@ use hstream_store::{Expect, MetaStore, StoreError, StoreId, Versioned, concurren
 use hstream_task::DesiredState;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// This belongs to the process, because the released configuration of a node cannot gain a field.
+/// Set by `--pause-connectors`, for the whole process.
 static PAUSES_ALL: AtomicBool = AtomicBool::new(false);
 
 const BY_FLAG: &str = "--pause-connectors has paused it; resume it to continue";

@@ -135,7 +135,6 @@ impl Program {
     }
 
     /// Returns whether this is one of the server's included connectors.
-    #[doc(hidden)]
     pub fn is_included(&self) -> bool {
         is_included(&self.target)
     }
@@ -239,7 +238,6 @@ pub enum NoProgram {
         path: PathBuf,
     },
     /// No longer returned.
-    #[doc(hidden)]
     #[cfg(not(target_os = "linux"))]
     #[error("connectors are not supported on {}", std::env::consts::OS)]
     Unsupported,
@@ -346,14 +344,6 @@ fn is_runnable(path: &Path) -> bool {
     let may_run = |data: &Metadata| data.is_file() && data.permissions().mode() & 0o111 != 0;
     path.is_absolute() && std::fs::metadata(path).is_ok_and(|data| may_run(&data))
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DEFAULT_ANSWER_TIMEOUT`")]
-pub const ANSWER_WITHIN: Duration = DEFAULT_ANSWER_TIMEOUT;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `DEFAULT_END_TIMEOUT`")]
-pub const END_WITHIN: Duration = DEFAULT_END_TIMEOUT;
 
 #[cfg(test)]
 mod tests {

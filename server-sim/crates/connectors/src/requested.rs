@@ -10,7 +10,6 @@ const KEEP_POSITION: &str = "keep_position";
 
 impl Connectors {
     /// Returns the configuration with `keep_position`, if it is that of an included database sink and lacks it.
-    #[doc(hidden)]
     pub fn with_kept_position(&self, kind: &str, target: &str, config: &str) -> Option<String> {
         let kind = kind.parse().ok().filter(|kind: &ConnectorKind| *kind == ConnectorKind::Sink)?;
         let sink = Definition::new(String::new(), kind, self.context.resolve_target(kind, target), 0);
@@ -23,7 +22,6 @@ impl Connectors {
 impl Definition {
     /// Lists the parts of a request that differ from this connector. Secrets are not compared, so that a caller cannot
     /// test guesses.
-    #[doc(hidden)]
     pub fn differences(&self, kind: &str, target: &str, config: &str) -> BTreeSet<String> {
         if !kind.eq_ignore_ascii_case(self.kind.name()) || target != self.type_name() {
             return ["type".to_owned()].into();

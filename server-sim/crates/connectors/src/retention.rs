@@ -71,13 +71,11 @@ fn has_status(definition: &Definition) -> bool {
 
 impl Connectors {
     /// Returns the bytes of log that the other system retains for a source, as last reported. Works on any node.
-    #[doc(hidden)]
     pub async fn retained_bytes(&self, connector: &Definition) -> Option<u64> {
         self.report(connector).await.retained_bytes
     }
 
     /// Returns a warning if the connector is a paused source for which the other system retains its log.
-    #[doc(hidden)]
     pub fn pause_warning(&self, name: &str) -> Option<&'static str> {
         let definition = self.manager.definition(name)?;
         let retains =

@@ -102,8 +102,7 @@ impl Definition {
         Ok(())
     }
 
-    /// Internal. Returns the name of the token whose rights the connector runs with, unless it depends on no token.
-    #[doc(hidden)]
+    /// Returns the name of the token whose rights the connector runs with, unless it depends on no token.
     pub fn owner(&self) -> Option<&str> {
         self.maker.as_deref()
     }

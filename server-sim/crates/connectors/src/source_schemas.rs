@@ -6,7 +6,7 @@ use super::registry::ConnectorKind;
 use super::settings::Schema;
 use super::source::{declared_key, declared_properties};
 use super::view_feed::ViewFeeds;
-use hstream_records::internal::SchemaKind;
+use hstream_records::SchemaKind;
 use hstream_store::StoreError;
 use hstreamdb_proto::change::field::{KEY, UNCHANGED, VALUE};
 use serde_json::{Map, Value};

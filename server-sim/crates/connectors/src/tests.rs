@@ -180,7 +180,7 @@ async fn the_first_start_of_a_copy_is_repeatable_and_stops_runs_on_other_nodes()
     until(&connectors, "shop", is(Activity::Running)).await;
     let meta = harness.meta();
     let start = async |name| {
-        internal::pause_before_start(&*meta, Some(name)).await.unwrap();
+        pause_before_start(&*meta, Some(name)).await.unwrap();
         let stored = meta.get(&Definition::key("shop")).await.unwrap().unwrap();
         let intent = Definition::decode("shop", &stored.value).unwrap().intent;
         (intent.wanted, intent.revision)

@@ -6,13 +6,12 @@ use hstream_streams::error::Result;
 use hstream_task::{Activity, DesiredState};
 
 impl Connectors {
-    /// Internal. Makes a connector and its feed run with the rights of `owner`, and restarts it unless it is paused or
+    /// Makes a connector and its feed run with the rights of `owner`, and restarts it unless it is paused or
     /// has completed. Returns the stored owner.
     ///
     /// # Errors
     /// The connector does not exist, or `caller` or `owner` could not create it; store errors. The call can be
     /// repeated.
-    #[doc(hidden)]
     pub async fn transfer(
         &self,
         caller: &Principal,

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use hstream_records::internal::{Schema, SchemaColumn};
+use hstream_records::{Schema, SchemaColumn};
 use hstream_streams::auth::Principal;
 use hstream_streams::error::{Class, Result, ServerError};
 use hstream_task::TableState;
@@ -11,13 +11,11 @@ use std::fmt::Debug;
 /// The column of a feed that says `insert`, `update` or `delete`.
 pub const CHANGE_COLUMN: &str = hstreamdb_proto::change::field::CHANGE;
 
-/// Internal. Appends the form of a stored record that has exactly the declared columns, or says why the record does not
+/// Appends the form of a stored record that has exactly the declared columns, or says why the record does not
 /// fit.
-#[doc(hidden)]
 pub type Conformer = Box<dyn Fn(&Bytes, &mut Vec<u8>) -> Result<(), String> + Send + Sync>;
 
-/// Internal. The problems behind the export of a view.
-#[doc(hidden)]
+/// The problems behind the export of a view.
 #[derive(Debug, Default)]
 pub struct ViewHealth {
     /// Whether the feed gets no changes. [`ViewFeeds::warning`] has the reason.
@@ -52,66 +50,58 @@ pub trait ViewFeeds: Debug + Send + Sync {
     /// The store fails, or the query's node cannot be reached. The call can be repeated.
     async fn remove(&self, feed: &str, view: &str) -> Result<()>;
 
-    /// Internal. Like [`ViewFeeds::create`], for a sink that keeps one row for each value of `key`.
+    /// Like [`ViewFeeds::create`], for a sink that keeps one row for each value of `key`.
     ///
     /// # Errors
     /// As [`ViewFeeds::create`].
-    #[doc(hidden)]
     async fn create_keyed(&self, caller: &Principal, feed: &str, view: &str, _key: &[String]) -> Result<()> {
         self.create(caller, feed, view).await
     }
 
-    /// Internal. Returns the problems of a feed and of the tables behind it.
-    #[doc(hidden)]
+    /// Returns the problems of a feed and of the tables behind it.
     async fn health(&self, _feed: &str, _view: &str) -> ViewHealth {
         ViewHealth::default()
     }
 
-    /// Internal. Whether a feed was created for another key, and so cannot keep one row for each value of this one.
-    #[doc(hidden)]
+    /// Whether a feed was created for another key, and so cannot keep one row for each value of this one.
     async fn has_other_key(&self, _feed: &str, _key: &[String]) -> bool {
         false
     }
 
-    /// Internal. Sets whether the query of a feed holds the streams that it reads. Does nothing if it does not exist.
+    /// Sets whether the query of a feed holds the streams that it reads. Does nothing if it does not exist.
     ///
     /// # Errors
     /// `caller` may not hold these streams, or the query's node cannot be reached.
-    #[doc(hidden)]
     async fn set_hold(&self, _caller: &Principal, _feed: &str, _holds_records: bool) -> Result<()> {
         Ok(())
     }
 
-    /// Internal. Makes the query of a feed run with the rights of `owner`. Does nothing if it does not exist.
+    /// Makes the query of a feed run with the rights of `owner`. Does nothing if it does not exist.
     ///
     /// # Errors
     /// `owner` could not create the query, or the query's node cannot be reached.
-    #[doc(hidden)]
     async fn transfer(&self, _owner: &Principal, _feed: &str) -> Result<()> {
         Ok(())
     }
 
-    /// Internal. Returns the columns of a view. Only those of a table, or of a view over declared sources, have types.
+    /// Returns the columns of a view. Only those of a table, or of a view over declared sources, have types.
     ///
     /// # Errors
     /// The view does not exist.
-    #[doc(hidden)]
     async fn columns(&self, _view: &str) -> Result<Vec<SchemaColumn>> {
         Ok(Vec::new())
     }
 
-    /// Internal. Returns the number of a feed's first records, which have all rows of the view. Returns `None` until
+    /// Returns the number of a feed's first records, which have all rows of the view. Returns `None` until
     /// the feed has computed them.
-    #[doc(hidden)]
     async fn initial_rows(&self, _feed: &str) -> Option<u64> {
         Some(0)
     }
 
-    /// Internal. Returns the conversion that SQL applies to the records of a declared stream.
+    /// Returns the conversion that SQL applies to the records of a declared stream.
     ///
     /// # Errors
     /// This node has no SQL engine, or the engine does not know a type.
-    #[doc(hidden)]
     fn conformer(&self, _schema: &Schema) -> Result<Conformer> {
         Err(ServerError::new(Class::Unimplemented, "this node cannot convert records to declared columns"))
     }
@@ -123,7 +113,6 @@ pub(super) fn feed_name(connector: &str) -> String {
 }
 
 /// Returns the name of the sink whose feed has this name.
-#[doc(hidden)]
 pub fn sink_name(feed: &str) -> Option<&str> {
     feed.strip_suffix("_changes")
 }

@@ -69,7 +69,6 @@ impl Definition {
     ///
     /// # Errors
     /// [`Class::ConnectorCheckFailed`].
-    #[doc(hidden)]
     pub fn check_new_view_key(&self, key: Option<Vec<String>>) -> Result<()> {
         let mut planned = self.clone();
         planned.view_key = key;

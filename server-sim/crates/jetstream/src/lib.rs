@@ -43,7 +43,6 @@ mod space;
 mod tests;
 mod url;
 
-#[doc(hidden)]
 pub use lowering::lower_replicas;
 pub use open_error::OpenError;
 pub use opening::JetStreamStore;

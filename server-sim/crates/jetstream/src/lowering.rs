@@ -21,7 +21,6 @@ use std::sync::Arc;
 ///
 /// # Errors
 /// [`OpenError`], which names the NATS streams that were changed.
-#[doc(hidden)]
 pub async fn lower_replicas(options: &JetStreamOptions) -> Result<BTreeSet<String>, OpenError> {
     let step = OpenStep::new("connecting to the NATS servers");
     let connection = retry_open(options, &step, || connect(options, &step)).await?;

@@ -80,26 +80,6 @@ pub trait Backend: Send + Sync {
 
     /// Observes a transaction that PostgreSQL would have rolled back, in which so many statements have written.
     fn note_kept_writes(&self, _statements: u64, _application: &str) {}
-
-    /// The server's choices for a new session.
-    fn session_start(&self) -> SessionStart {
-        SessionStart { applies_client_zone: true, edition: None }
-    }
-
-    /// Observes that a local time was read as UTC, although the client has named this zone. Returns the warning.
-    fn note_ignored_zone(&self, _zone: &str) -> Option<String> {
-        None
-    }
-}
-
-/// How a server starts its sessions.
-#[doc(hidden)]
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct SessionStart {
-    /// Whether the parameter `TimeZone` of the startup message applies.
-    pub applies_client_zone: bool,
-    /// The default of `hstream.edition`.
-    pub edition: Option<hstreamdb_proto::edition::Edition>,
 }
 
 /// A reservation, which is released on drop.
@@ -136,11 +116,6 @@ pub trait Statement: Send + Sync {
     /// Whether it reads a stream, a table or a view. The catalog does not count.
     fn reads_rows(&self) -> bool {
         true
-    }
-
-    /// Whether it converts a time without an offset to an instant.
-    fn reads_local_time(&self) -> bool {
-        false
     }
 
     /// Statements with the same text can run together. Drivers prepare one for each combination of parameter types.

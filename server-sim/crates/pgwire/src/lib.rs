@@ -15,25 +15,19 @@
 mod backend;
 mod commands;
 mod connection;
-#[doc(hidden)]
 pub mod copy;
 mod encoding;
 mod error;
 mod output;
 mod service;
 mod startup;
-#[doc(hidden)]
 pub mod types;
 mod wire;
 
-#[doc(hidden)]
 pub use backend::{
     Acceptor, Backend, CancelKey, Column, CopyIn, Description, Handle, Kind, Login, Memory, Outcome, Page,
-    Pages, Parameters, SessionStart, Socket, Statement,
+    Pages, Parameters, Socket, Statement,
 };
-#[doc(hidden)]
 pub use commands::Settings;
-#[doc(hidden)]
 pub use error::{Error, Result, code};
-#[doc(hidden)]
 pub use service::Service;

@@ -86,7 +86,7 @@ async fn log_in(
     let login = Login { user, database, password: password.as_deref(), uses_tls, process_id: key.process_id };
     let backend = acceptor.log_in(login).await?;
     wire.output.send(Authentication::Ok);
-    let state = SessionState::new(&parameters, backend.session_start())?;
+    let state = SessionState::new(&parameters)?;
     wire.output.send(BackendKeyData::new(key.process_id, SecretKey::I32(key.secret)));
     Ok(Opening::Session(backend, Box::new(state)))
 }

@@ -4,7 +4,7 @@ use crate::capture::{Gate, Mark};
 use crate::engine::Operator;
 use crate::hold::{Deferred, InputHold};
 use crate::time_order::{Fill, TimeMerge};
-use hstream_records::internal::read_bytes;
+use hstream_records::read_bytes;
 use hstream_records::tailer::{BULK_READ_LIMITS, TailEvent, Tailer};
 use hstream_store::{LogStore, Lsn, Result, ShardId};
 use std::sync::Arc;

@@ -45,7 +45,6 @@ mod compute;
 mod counters;
 mod dead_letters;
 mod default_dialect;
-mod deprecated;
 pub mod engine;
 mod eviction;
 mod expired_batches;
@@ -57,8 +56,6 @@ mod handover;
 mod hold;
 mod index_link;
 mod input;
-#[doc(hidden)]
-pub mod internal;
 mod journal;
 mod journal_copy;
 mod journal_positions;
@@ -84,7 +81,6 @@ mod step_size;
 mod stopped_view;
 mod table;
 mod table_replay;
-#[doc(hidden)]
 pub mod test_engine;
 #[cfg(test)]
 mod tests;
@@ -95,22 +91,41 @@ mod view_state;
 mod watched_fields;
 mod watermark;
 
+pub use capacity::TableLimit;
+pub use capture::{AwaitedInput, Captured, SourceLookup, Uncommitted};
+pub use change_log::{
+    ChangeBuffer, Commit, Header, InputPosition, Joiner, RowChange, encode_batches, last_commit,
+};
+pub use default_dialect::WithDefaultDialect;
 pub use engine::Engine;
+pub use eviction::Evictable;
+pub use expired_batches::ExpiredBatches;
 pub use failure::Failure;
+pub use follow::{FollowedTable, OpenSnapshot, SnapshotPages};
+pub use frozen_texts::STOPPED;
+pub use handover::OldResults;
+pub use hold::{HoldGuard, InputHold};
+pub use hstream_store::memory::scaled;
+pub use index_link::IndexLink;
 pub use journal_copy::{copy_journal, copy_journal_without_state};
+pub use journal_positions::JournalPositions;
+pub use last_state::LastState;
+pub use memory::{Holder, MemoryUsage, StateMemory, check_restored_bytes, snapshot_limit, step_limit};
+pub use notice::Notice;
 pub use positions::Positions;
 pub use quiesce::{QuiesceGate, QuiesceGuard};
 pub use results::Shards;
-pub use run::{DeadLetters, Run, RunStart};
+pub use run::kept_table::KeptTable;
+pub use run::{DeadLetters, Run, RunHooks, RunStart, SourceLog, flush_journal};
+pub use scan::paging::advance_read;
+pub use scan::threads::in_parallel;
 pub use seed::Seed;
-pub use serve::{serve, serve_snapshots};
+pub use serve::{serve, serve_snapshots, serve_with_hold};
+pub use state_limit::StateLimit;
 pub use state_table::{PARTS, part_of, split_state_prefix, state_prefix};
-pub use status::{DroppedRows, QueryStats, Status};
+pub use status::{DroppedRows, Fullness, QueryStats, Status};
 pub use stopped_view::StoppedView;
+pub use table::{Published, Rejection, StatementRequest, TableHooks, TableLink};
 pub use transient::TransientQuery;
 pub use view_reads::{SnapshotRead, ViewRead};
 pub use view_state::ViewState;
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use deprecated::*;

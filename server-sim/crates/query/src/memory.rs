@@ -7,7 +7,7 @@ use crate::engine::SqlError;
 use crate::engine::cause::Cause;
 use crate::eviction::{Evictable, evict_largest};
 use crate::state_limit::StateLimit;
-use hstream_records::internal::MemoryPool;
+use hstream_records::MemoryPool;
 use hstream_store::memory::{self, LASTING, MemoryLimit};
 use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};

@@ -48,8 +48,7 @@ impl QuiesceGate {
         StepPermit(self.0.steps.read().await)
     }
 
-    /// Internal. Whether the trimming of journals and change logs is suspended.
-    #[doc(hidden)]
+    /// Whether the trimming of journals and change logs is suspended.
     pub fn keeps_journals(&self) -> bool {
         let kept_until = *self.0.kept_until.lock();
         kept_until.is_some_and(|until| Instant::now() < until)

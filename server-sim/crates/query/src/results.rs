@@ -14,7 +14,7 @@ use crate::status::QueryStats;
 use bytes::{Bytes, BytesMut};
 use futures::future::join_all;
 use hstream_records::encoder::{Batch, MAX_BATCH_BYTES, added_len};
-use hstream_records::internal::mark_continued;
+use hstream_records::mark_continued;
 use hstream_store::condition::Priority;
 use hstream_store::{LogStore, Lsn, NewBatch, ShardId, StoredBatch};
 use hstreamdb_proto::api::BatchedRecord;

@@ -21,15 +21,13 @@ pub struct Seed {
     pub generation: u16,
     /// The state of each view, by its index in [`Context::sources`](crate::engine::Context::sources).
     pub views: BTreeMap<u8, ViewState>,
-    /// Internal. The results of the statement that this one replaces.
-    #[doc(hidden)]
+    /// The results of the statement that this one replaces.
     pub old_results: OldResults,
     /// The first record to read from each shard.
     pub positions: Positions,
     /// The positions of the statement that this one replaces. Errors in earlier records have been reported already.
     pub reported: Positions,
-    /// Internal. For each source, the number of uses of followed tables in the sources before it.
-    #[doc(hidden)]
+    /// For each source, the number of uses of followed tables in the sources before it.
     pub earlier_uses: Vec<u8>,
 }
 

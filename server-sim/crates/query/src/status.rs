@@ -106,9 +106,8 @@ impl QueryStats {
         self.0.health.subscribe()
     }
 
-    /// Internal. Returns the number of written results when the operator first had no work left. They include the
+    /// Returns the number of written results when the operator first had no work left. They include the
     /// results for all rows that the query's copies of views began with.
-    #[doc(hidden)]
     pub fn initial_results(&self) -> Option<u64> {
         self.0.initial_results.get().copied()
     }
@@ -117,22 +116,19 @@ impl QueryStats {
         self.0.initial_results.get_or_init(|| self.status().written);
     }
 
-    /// Internal. Returns the current warnings about the statement.
-    #[doc(hidden)]
+    /// Returns the current warnings about the statement.
     pub fn warnings(&self) -> Vec<Warning> {
         let mut warnings = self.0.warnings.lock().clone();
         warnings.extend(self.0.indexes.warnings());
         warnings
     }
 
-    /// Internal. Returns the link to the indexes of a table or a view.
-    #[doc(hidden)]
+    /// Returns the link to the indexes of a table or a view.
     pub fn indexes(&self) -> &IndexLink {
         &self.0.indexes
     }
 
-    /// Internal. Returns the reasons why the table, or tables that the query follows, were wrong after the last step.
-    #[doc(hidden)]
+    /// Returns the reasons why the table, or tables that the query follows, were wrong after the last step.
     pub fn notices(&self) -> Vec<Notice> {
         self.0.notices.lock().clone()
     }
@@ -141,21 +137,18 @@ impl QueryStats {
         *self.0.notices.lock() = notices;
     }
 
-    /// Internal. Returns why results waited after the last step. Its end is a time of this node's clock.
-    #[doc(hidden)]
+    /// Returns why results waited after the last step. Its end is a time of this node's clock.
     pub fn holdup(&self) -> Option<Holdup> {
         let holdup = self.0.holdup.lock().clone()?;
         Some(Holdup { until_ms: holdup.until_ms.map(|until| until.saturating_add(IDLE_LAG_MS)), ..holdup })
     }
 
-    /// Internal. Returns the append-time watermark, in milliseconds since 1970.
-    #[doc(hidden)]
+    /// Returns the append-time watermark, in milliseconds since 1970.
     pub fn watermark_ms(&self) -> u64 {
         self.0.watermark_ms.load(Ordering::Relaxed)
     }
 
-    /// Internal. Returns whether the passing of time will change the state, as with open windows or `NOW()`.
-    #[doc(hidden)]
+    /// Returns whether the passing of time will change the state, as with open windows or `NOW()`.
     pub fn has_deadline(&self) -> bool {
         self.0.has_deadline.load(Ordering::Relaxed)
     }
@@ -164,14 +157,12 @@ impl QueryStats {
         self.0.watermark_ms.store(time_ms, Ordering::Relaxed);
     }
 
-    /// Internal. Returns the durable positions, once a run has replayed this journal.
-    #[doc(hidden)]
+    /// Returns the durable positions, once a run has replayed this journal.
     pub fn journalled(&self, journal: ShardId) -> Option<Positions> {
         self.0.journalled.lock().clone().filter(|known| known.0 == journal).map(|known| known.1)
     }
 
-    /// Internal. Returns the memory that a replay needs to unpack the largest entry of the journal.
-    #[doc(hidden)]
+    /// Returns the memory that a replay needs to unpack the largest entry of the journal.
     pub fn unpack_bytes(&self) -> usize {
         self.0.large_entries.lock().first().map_or(0, |(_, mebibytes)| mebibytes << 20)
     }
@@ -194,22 +185,19 @@ impl QueryStats {
         self.0.large_entries.lock().retain(|(lsn, _)| *lsn >= first);
     }
 
-    /// Internal. Sets what an earlier owner has reported. It is shown until a run has restored the state.
-    #[doc(hidden)]
+    /// Sets what an earlier owner has reported. It is shown until a run has restored the state.
     pub fn inherit(&self, held_bytes: usize, reached: Option<TableLimit>) {
         self.status().held_bytes = held_bytes;
         let unscanned = |limit| Fullness { limit, has_backlog: true, named_columns: ColumnSet(u64::MAX) };
         self.set_fullness(reached.map(unscanned));
     }
 
-    /// Internal. Returns the condition of a table while it is full.
-    #[doc(hidden)]
+    /// Returns the condition of a table while it is full.
     pub fn fullness(&self) -> Option<Fullness> {
         self.0.fullness.borrow().clone()
     }
 
-    /// Internal. Returns a receiver of [`QueryStats::fullness`].
-    #[doc(hidden)]
+    /// Returns a receiver of [`QueryStats::fullness`].
     pub fn watch_fullness(&self) -> watch::Receiver<Option<Fullness>> {
         self.0.fullness.subscribe()
     }
@@ -228,8 +216,7 @@ impl QueryStats {
         }
     }
 
-    /// Internal. While the query lacks initial rows of a table, says what it does, as a predicate.
-    #[doc(hidden)]
+    /// While the query lacks initial rows of a table, says what it does, as a predicate.
     pub fn build(&self) -> Option<String> {
         self.0.build.lock().clone()
     }
@@ -242,14 +229,12 @@ impl QueryStats {
         *self.0.warnings.lock() = warnings;
     }
 
-    /// Internal. Returns [`Operator::current_failures`] after the last step.
-    #[doc(hidden)]
+    /// Returns [`Operator::current_failures`] after the last step.
     pub fn current_failures(&self) -> Vec<(String, u64, Fault)> {
         self.0.failures.lock().clone()
     }
 
-    /// Internal. Returns [`Operator::copy_bytes`] after the last step.
-    #[doc(hidden)]
+    /// Returns [`Operator::copy_bytes`] after the last step.
     pub fn copy_bytes(&self) -> Vec<usize> {
         self.0.copy_bytes.lock().clone()
     }

@@ -110,9 +110,8 @@ impl StoppedView {
         &self.status
     }
 
-    /// Internal. Returns whether a view with this many uses of followed tables has all their initial rows, and only
+    /// Returns whether a view with this many uses of followed tables has all their initial rows, and only
     /// whole commits.
-    #[doc(hidden)]
     pub fn is_complete(&self, uses: usize) -> bool {
         self.progress.is_complete(uses)
     }
@@ -122,12 +121,11 @@ impl StoppedView {
         self.journal_tail
     }
 
-    /// Internal. Returns the first batch of a table's change log that the rows do not reflect. It is unknown until the
+    /// Returns the first batch of a table's change log that the rows do not reflect. It is unknown until the
     /// table runs again if its last commit is incomplete, or may be missing from the log.
     ///
     /// # Errors
     /// The store failed.
-    #[doc(hidden)]
     pub async fn log_position(&self, log: &dyn LogStore, shard: ShardId) -> Result<Option<Lsn>, Failure> {
         if !self.is_whole_table {
             return Ok(None);
@@ -139,8 +137,7 @@ impl StoppedView {
         Ok((log.tail(self.journal)? == self.journal_tail).then_some(FIRST_LSN))
     }
 
-    /// Internal. Returns the rows of a table.
-    #[doc(hidden)]
+    /// Returns the rows of a table.
     pub async fn rows(&self) -> Option<Arc<dyn RowSnapshot>> {
         self.operator.lock().await.rows()
     }

@@ -6,7 +6,10 @@
 //! Views have the same form and hold the last number for each letter. Rows are strings, numbered per first letter. A
 //! row that starts with a dash gives no result, and one that starts with an exclamation mark fails.
 
-use crate::engine::{Engine, Operator, Options, Output, Query, RowError, Rows, SqlError, Statement, Step};
+use crate::engine::{
+    Action, Context, Engine, Operator, Options, Output, Query, QueryCreation, QueryTarget, RowError, Rows,
+    SqlError, Step,
+};
 use crate::state_table::part_of;
 use bytes::Bytes;
 use hstream_store::{Lsn, ShardId};
@@ -24,7 +27,7 @@ impl Engine for TestEngine {
         "an engine for tests".to_owned()
     }
 
-    fn read(&self, text: &str) -> Result<Statement, SqlError> {
+    fn parse(&self, text: &str, _: &Context) -> Result<Action, SqlError> {
         let text = text.trim().trim_end_matches(';');
         let (text, with) = text.split_once(" WITH (").unwrap_or((text, ""));
         let dead_letters =
@@ -37,29 +40,23 @@ impl Engine for TestEngine {
         let sources = sources.trim_end_matches(" EMIT CHANGES").split(',').map(|name| name.trim().to_owned());
         let query =
             Query { text: text.to_owned(), sources: sources.collect(), is_grouped: false, is_view: false };
-        match before.split_whitespace().collect::<Vec<_>>()[..] {
-            [] => Ok(Statement::Select { query, emits, options }),
-            ["INSERT", "INTO", stream] => {
-                Ok(Statement::InsertSelect { stream: stream.to_owned(), query, options })
-            }
-            ["CREATE", "STREAM", name, "AS"] => {
-                Ok(Statement::CreateStreamAs { name: name.to_owned(), query, options, or_replace: false })
-            }
-            ["CREATE", "VIEW", name, "AS"] => {
-                Ok(Statement::CreateView { name: name.to_owned(), query, options, or_replace: false })
-            }
-            ["CREATE", "OR", "REPLACE", "STREAM", name, "AS"] => {
-                Ok(Statement::CreateStreamAs { name: name.to_owned(), query, options, or_replace: true })
-            }
-            _ => Err(wrong()),
-        }
+        let (into, name, or_replace) = match before.split_whitespace().collect::<Vec<_>>()[..] {
+            [] => return Ok(Action::Select { query, emits, options }),
+            ["INSERT", "INTO", name] => (QueryTarget::Stream, name, false),
+            ["CREATE", "STREAM", name, "AS"] => (QueryTarget::NewStream, name, false),
+            ["CREATE", "VIEW", name, "AS"] => (QueryTarget::View, name, false),
+            ["CREATE", "OR", "REPLACE", "STREAM", name, "AS"] => (QueryTarget::NewStream, name, true),
+            _ => return Err(wrong()),
+        };
+        let creation = QueryCreation::new(into, name.to_owned(), query, options);
+        Ok(Action::CreateQuery(QueryCreation { or_replace, ..creation }))
     }
 
-    fn begin(&self, _query: &Query) -> Result<Box<dyn Operator>, SqlError> {
+    fn plan(&self, _: &Query, _: &Context) -> Result<Box<dyn Operator>, SqlError> {
         Ok(Box::new(Numbers::default()))
     }
 
-    fn explain(&self, query: &Query) -> Result<String, SqlError> {
+    fn describe_plan(&self, query: &Query, _: &Context) -> Result<String, SqlError> {
         Ok(format!("Numbers the rows of {}.", query.sources.join(" and ")))
     }
 }
@@ -145,7 +142,3 @@ pub fn check(results: &[String], rows: &[String], about: &str) {
     rows.sort_unstable();
     assert_eq!(found, rows, "{about}");
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `TestEngine`")]
-pub use self::TestEngine as Numbering;

@@ -11,7 +11,7 @@
 
 use futures::future::select_all;
 use hstream_records::cursor::{Cursor, Step};
-use hstream_records::internal::read_bytes;
+use hstream_records::read_bytes;
 use hstream_records::tailer::{BULK_READ_LIMITS, TailEvent};
 use hstream_store::memory::scaled;
 use hstream_store::{Gap, LogStore, Lsn, ReadLimits, Result, Retry, ShardId, StoreError, StoredBatch};

@@ -74,11 +74,10 @@ impl TransientQuery {
         TransientQuery::open_following(log, sources, operator, seed, Vec::new()).await
     }
 
-    /// Internal. Like [`TransientQuery::open_seeded`], if the sources include the logs of tables.
+    /// Like [`TransientQuery::open_seeded`], if the sources include the logs of tables.
     ///
     /// # Errors
     /// As [`TransientQuery::open_seeded`].
-    #[doc(hidden)]
     pub async fn open_following(
         log: Arc<dyn LogStore>,
         sources: BTreeMap<ShardId, (Lsn, usize)>,
@@ -124,8 +123,7 @@ impl TransientQuery {
         TransientQuery { deleted_source, ..self }
     }
 
-    /// Internal. The `expired` batches do not count as dropped if they are gone.
-    #[doc(hidden)]
+    /// The `expired` batches do not count as dropped if they are gone.
     #[must_use]
     pub fn with_expired(self, expired: ExpiredBatches) -> TransientQuery {
         TransientQuery { expired, ..self }

@@ -58,8 +58,7 @@ impl ViewState {
         Ok(ViewState { pages, positions: table.positions(), progress: Progress::of(&table), _memory: memory })
     }
 
-    /// Internal. Returns whether a state key has this prefix.
-    #[doc(hidden)]
+    /// Returns whether a state key has this prefix.
     pub fn has_entries(&self, prefix: &[u8]) -> bool {
         let is_earlier = |page: &Vec<u8>| entries(page).next().is_some_and(|(key, _)| key < prefix);
         let pages = self.pages.iter().skip(self.pages.partition_point(is_earlier).saturating_sub(1));

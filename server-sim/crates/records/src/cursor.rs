@@ -46,7 +46,6 @@ impl Cursor {
     }
 
     /// Returns the shard and LSN of the next read, for [`LogStore::prefetch`].
-    #[doc(hidden)]
     pub fn position(&self) -> (ShardId, Lsn) {
         (self.shard, self.next)
     }
@@ -67,7 +66,6 @@ impl Cursor {
     }
 
     /// Returns whether a step may find something. Otherwise [`Cursor::wait`] resolves when that changes.
-    #[doc(hidden)]
     pub fn has_unread(&mut self) -> bool {
         let tail = self.tail.latest();
         tail >= self.next && self.exhausted_at != Some(tail)
@@ -76,12 +74,6 @@ impl Cursor {
     /// Returns the gap that the last step skipped, encoded as the record ids that report it to a client.
     pub fn gap_ids(&self) -> Option<[RecordId; 2]> {
         self.gap.map(|gap| gap_ids(self.shard, gap))
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `gap_ids`")]
-    pub fn told_gap(&self) -> Option<[RecordId; 2]> {
-        self.gap_ids()
     }
 
     /// Rewinds the cursor to a batch that was read but not used.

@@ -91,13 +91,11 @@ impl Header {
     }
 
     /// Adds an attribute in place. The value must be UTF-8.
-    #[doc(hidden)]
     pub fn add(&mut self, name: &str, value: &[u8]) {
         put_attribute(&mut self.0, name, value);
     }
 
     /// Replaces the fields with those of `other`, and keeps the buffer.
-    #[doc(hidden)]
     pub fn reset_to(&mut self, other: &Header) {
         self.0.clone_from(&other.0);
     }
@@ -265,10 +263,6 @@ fn put_attribute(out: &mut Vec<u8>, name: &str, value: &[u8]) {
     put_optional(out, ENTRY_NAME, name.as_bytes());
     put_optional(out, ENTRY_VALUE, value);
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_BATCH_BYTES`")]
-pub const BATCH_BYTES: usize = MAX_BATCH_BYTES;
 
 #[cfg(test)]
 mod tests {

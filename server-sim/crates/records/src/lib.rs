@@ -20,14 +20,12 @@
 #![warn(missing_docs)]
 
 mod column_change;
-#[doc(hidden)]
 pub mod commit_log;
 pub mod content;
 mod continued;
 pub mod cursor;
 pub mod dead_letter;
 pub mod decoder;
-mod deprecated;
 mod durable_watermark;
 pub mod encoder;
 pub mod labels;
@@ -39,18 +37,12 @@ mod schema;
 pub mod shard_batcher;
 pub mod tailer;
 
-pub use deprecated::*;
-
-/// Items for the server's other crates. They are not part of the API, and can change in any release.
-#[doc(hidden)]
-pub mod internal {
-    pub use crate::column_change::{ColumnChange, ColumnEdit, changed_schema};
-    pub use crate::continued::{is_continued, mark_continued};
-    pub use crate::memory_pool::{MemoryPool, Reservation};
-    pub use crate::preview::{preview, shorten};
-    pub use crate::read_memory::{ReadMemory, expect_batches_of, read_bytes};
-    pub use crate::schema::{Schema, SchemaColumn, SchemaKind, quoted_name};
-}
+pub use column_change::{ColumnChange, ColumnEdit, changed_schema};
+pub use continued::{is_continued, mark_continued};
+pub use memory_pool::{MemoryPool, Reservation};
+pub use preview::{preview, shorten};
+pub use read_memory::{ReadMemory, expect_batches_of, read_bytes};
+pub use schema::{Schema, SchemaColumn, SchemaKind, quoted_name};
 
 /// Maximum size of a response. Upstream clients reject messages of 4 MiB, and framing needs some headroom.
 pub const MAX_MESSAGE_BYTES: usize = 4 * 1024 * 1024 - 64 * 1024;

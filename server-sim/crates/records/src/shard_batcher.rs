@@ -93,7 +93,6 @@ impl<S: Clone> ShardBatcher<S> {
     }
 
     /// Keeps `bytes` free in a batch for each of its records, and once more for the batch.
-    #[doc(hidden)]
     pub fn reserve_per_record(&mut self, bytes: usize) {
         self.reserved = bytes;
     }
@@ -118,12 +117,6 @@ impl<S: Clone> ShardBatcher<S> {
         next
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `queue`")]
-    pub fn lane(&mut self, owner: &S, shard: ShardId) -> ShardQueueId {
-        self.queue(owner, shard)
-    }
-
     /// Adds a record to a queue.
     ///
     /// # Errors
@@ -133,7 +126,6 @@ impl<S: Clone> ShardBatcher<S> {
     }
 
     /// Like [`ShardBatcher::push`], but a batch with only this record may exceed the limit by `excess` bytes.
-    #[doc(hidden)]
     pub fn push_with_excess(
         &mut self,
         id: ShardQueueId,
@@ -168,7 +160,6 @@ impl<S: Clone> ShardBatcher<S> {
     }
 
     /// Closes all open batches, so that no batch has both earlier and later records.
-    #[doc(hidden)]
     pub fn seal(&mut self) {
         for queue in &mut self.queues {
             queue.ready.extend(queue.open.take());
@@ -176,7 +167,6 @@ impl<S: Clone> ShardBatcher<S> {
     }
 
     /// Returns the number of the first record of a queue's batch in flight.
-    #[doc(hidden)]
     pub fn first_in_flight(&self, id: ShardQueueId) -> Option<u64> {
         self.queues.get(id.0)?.in_flight.map(|(first, _)| first)
     }
@@ -195,12 +185,6 @@ impl<S: Clone> ShardBatcher<S> {
         Some(ReadyBatch { lane: id, owner: queue.owner.clone(), shard: queue.shard, batch })
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `next_ready`")]
-    pub fn leave(&mut self) -> Option<ReadyBatch<S>> {
-        self.next_ready()
-    }
-
     /// Marks the in-flight batch of a queue as durable.
     pub fn stored(&mut self, id: ShardQueueId) {
         let Some(queue) = self.queues.get_mut(id.0) else { return };
@@ -217,21 +201,9 @@ impl<S: Clone> ShardBatcher<S> {
         self.pending_bytes
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `pending_bytes`")]
-    pub fn held(&self) -> usize {
-        self.pending_bytes()
-    }
-
     /// Returns the durable watermark, which also has the last record number assigned.
     pub fn watermark(&self) -> &DurableWatermark {
         &self.watermark
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `watermark`")]
-    pub fn front(&self) -> &DurableWatermark {
-        self.watermark()
     }
 
     /// Ensures that the next record number is greater than `number`.

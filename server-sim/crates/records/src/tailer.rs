@@ -41,13 +41,11 @@ pub enum TailEvent {
 
 impl TailEvent {
     /// Returns the size of the stored batch, or 0 for a gap.
-    #[doc(hidden)]
     pub fn stored_bytes(&self) -> usize {
         if let TailEvent::Batch { batch, .. } = self { batch.bytes.len() } else { 0 }
     }
 
     /// Returns the size of the batch after decompression if it states one, and at least its stored size.
-    #[doc(hidden)]
     pub fn unpacked_bytes(&self) -> usize {
         let TailEvent::Batch { batch, .. } = self else { return 0 };
         let stated =
@@ -133,7 +131,6 @@ impl Tailer {
     }
 
     /// Returns whether an event is buffered, or a read may find one.
-    #[doc(hidden)]
     pub fn has_unread(&mut self) -> bool {
         self.has_found() || self.shards.iter_mut().any(|shard| shard.has_unread(&*self.log))
     }
@@ -142,7 +139,6 @@ impl Tailer {
     ///
     /// # Errors
     /// [`StoreError::ShardNotFound`] if the stream is deleted.
-    #[doc(hidden)]
     pub async fn readable(&mut self) -> Result<()> {
         while !self.has_unread() {
             if self.shards.is_empty() {
@@ -154,13 +150,11 @@ impl Tailer {
     }
 
     /// Returns the size of the buffered batches.
-    #[doc(hidden)]
     pub fn buffered_bytes(&self) -> usize {
         self.found.iter().map(TailEvent::stored_bytes).sum()
     }
 
     /// Frees the buffered batches. They are read again later.
-    #[doc(hidden)]
     pub fn unread(&mut self) {
         // They come from one read, whose gap precedes them.
         for event in std::mem::take(&mut self.found) {
@@ -172,7 +166,6 @@ impl Tailer {
     }
 
     /// Returns to a record of the shard's last batch. No batch may be buffered.
-    #[doc(hidden)]
     pub fn rewind(&mut self, shard: ShardId, lsn: Lsn, skip: u32) {
         if let Some(shard) = self.shards.iter_mut().find(|one| one.cursor.shard == shard) {
             shard.cursor.back_to(lsn);

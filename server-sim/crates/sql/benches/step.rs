@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use criterion::{Bencher, BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use hstream_query::Engine;
-use hstream_query::engine::{Command, Context, Operator, Query, Rows, Statement};
+use hstream_query::engine::{Action, Context, Operator, Query, Rows};
 use hstream_sql::Sql;
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
 use hstreamdb_proto::structure::parse;
@@ -51,7 +51,7 @@ fn record(row: u32, encoding: Encoding) -> Bytes {
 
 fn select(text: &str) -> Query {
     match Sql.parse(text, &Context::new(Sql.dialect())) {
-        Ok(Command::Statement(Statement::Select { query, .. })) => query,
+        Ok(Action::Select { query, .. }) => query,
         other => panic!("{text}: {other:?}"),
     }
 }

@@ -37,12 +37,9 @@ use binding::Purpose;
 use execution::{explain, stored_read, view_read};
 use expressions::functions;
 use hstream_query::engine::{
-    Command, Context, Dialect, Engine, FiniteQuery, FunctionInfo, Operator, Query, RowSet, SqlError,
-};
-use hstream_query::internal::{
-    Binding, Conformer, Description, FeatureNames, IndexedSource, Internals, Outline, Partitioner, Planner,
-    Relation, Release, Replacement, Schema, SchemaKind, TableInfo, TableSchema, ViewFetch, ViewQueries,
-    Words, feature,
+    Action, Binding, Conformer, Context, Description, Dialect, Engine, FeatureNames, FiniteQuery,
+    FunctionInfo, IndexedSource, Operator, Outline, Partitioner, Query, Relation, Release, Replacement,
+    RowSet, Schema, SchemaKind, SqlError, TableInfo, TableSchema, ViewFetch, ViewQueries, Words, feature,
 };
 use hstreamdb_proto::sql_error::Fault;
 use logical::query::VIEW_NEEDS_GROUPS;
@@ -61,6 +58,7 @@ const MAX_CONSTANT_BYTES: usize = 16 << 20;
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Sql;
 
+#[deny(clippy::missing_trait_methods)]
 impl Engine for Sql {
     fn version(&self) -> String {
         format!("hstream-sql {}", env!("CARGO_PKG_VERSION"))
@@ -70,7 +68,7 @@ impl Engine for Sql {
         Dialect::STANDARD
     }
 
-    fn parse(&self, text: &str, context: &Context) -> Result<Command, SqlError> {
+    fn parse(&self, text: &str, context: &Context) -> Result<Action, SqlError> {
         binding::statement(text, context).and_then(execution::table::with_reads)
     }
 
@@ -159,17 +157,10 @@ impl Engine for Sql {
         functions::infos()
     }
 
-    fn planner(&self) -> &dyn Planner {
-        self
+    fn default_dialect(&self) -> Dialect {
+        self.dialect()
     }
 
-    fn internals(&self) -> &dyn Internals {
-        self
-    }
-}
-
-#[doc(hidden)]
-impl Planner for Sql {
     fn release(&self) -> Release {
         Release::CURRENT
     }
@@ -181,16 +172,13 @@ impl Planner for Sql {
     fn bind(&self, query: &Query, context: &Context) -> Result<Binding, SqlError> {
         planning::bind(query, context)
     }
-}
 
-#[doc(hidden)]
-impl Internals for Sql {
     fn outline(&self, text: &str) -> Result<Arc<Outline>, SqlError> {
         static OUTLINES: TextCache<Result<Arc<Outline>, SqlError>> = TextCache::of_short_texts();
         OUTLINES.get(text, || syntax::outline(text).map(Arc::new), Result::is_ok)
     }
 
-    fn prepared_change(&self, context: &Context) -> Option<Command> {
+    fn prepared_change(&self, context: &Context) -> Option<Action> {
         binding::table::prepared_change(context)
     }
 
@@ -227,7 +215,7 @@ impl Internals for Sql {
 
     fn write_selected(
         &self,
-        statement: &hstream_query::internal::TableStatement,
+        statement: &hstream_query::engine::TableStatement,
         result: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<String, SqlError> {
@@ -292,7 +280,7 @@ impl Internals for Sql {
         binding::table::migrated(statement, before, after)
     }
 
-    fn classifier(&self, table: &Query) -> Option<hstream_query::internal::Classifier> {
+    fn classifier(&self, table: &Query) -> Option<hstream_query::engine::Classifier> {
         binding::table::plan(&table.text).ok().map(operators::materialize::classifier)
     }
 
@@ -310,7 +298,7 @@ impl Internals for Sql {
         planning::copied_columns(query, context).unwrap_or_default()
     }
 
-    fn withdrawal(&self, query: &Query, context: &Context) -> Option<hstream_query::internal::Withdrawal> {
+    fn withdrawal(&self, query: &Query, context: &Context) -> Option<hstream_query::engine::Withdrawal> {
         execution::replacement::withdrawal(query, context)
     }
 

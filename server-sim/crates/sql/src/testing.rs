@@ -5,7 +5,7 @@ use crate::values::record::payload;
 use crate::values::struct_codec;
 use bytes::Bytes;
 use hstream_query::engine::{
-    Command, Context, Dialect, Operator, Output, Query, RowError, Rows, SqlError, Statement, Step,
+    Action, Context, Dialect, Operator, Output, Query, RowError, Rows, SqlError, Step,
 };
 use hstream_query::{Engine, PARTS, part_of};
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
@@ -32,11 +32,8 @@ pub(crate) fn batch(records: &[Bytes]) -> Rows<'_> {
 }
 
 /// Parses a statement in the standard dialect.
-pub(crate) fn parsed(text: &str) -> Result<Statement, SqlError> {
-    match Sql.parse(text, &Context::new(Dialect::STANDARD))? {
-        Command::Statement(statement) => Ok(statement),
-        other => panic!("{text}: {other:?}"),
-    }
+pub(crate) fn parsed(text: &str) -> Result<Action, SqlError> {
+    Sql.parse(text, &Context::new(Dialect::STANDARD))
 }
 
 /// Plans a query in the standard dialect.
@@ -50,7 +47,7 @@ pub(crate) fn plan_text(query: &Query) -> Result<String, SqlError> {
 }
 
 pub(crate) fn operator(text: &str) -> Box<dyn Operator> {
-    let Statement::Select { query, .. } = parsed(&format!("{text};")).unwrap() else { panic!("{text}") };
+    let Action::Select { query, .. } = parsed(&format!("{text};")).unwrap() else { panic!("{text}") };
     planned(&query).unwrap()
 }
 

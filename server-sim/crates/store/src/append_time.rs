@@ -29,10 +29,6 @@ pub fn append_time(previous_ms: u64, now_ms: u64, latest_ms: u64) -> u64 {
     if is_ahead(previous_ms, latest_ms) { now_ms } else { previous_ms.max(now_ms) }
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_CLOCK_SKEW_MS`")]
-pub const STEP_MS: u64 = MAX_CLOCK_SKEW_MS;
-
 #[cfg(test)]
 mod tests {
     use super::*;

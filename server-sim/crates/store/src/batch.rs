@@ -5,7 +5,6 @@ use bytes::Bytes;
 
 /// The bytes by which a batch with one captured row may exceed the maximum size, for the attributes that the server
 /// adds.
-#[doc(hidden)]
 pub const MAX_BATCH_EXCESS: usize = 512;
 
 /// A batch to append: the `BatchedRecord` message exactly as received.

@@ -69,7 +69,6 @@ impl StoreId {
     ///
     /// # Errors
     /// As [`StoreId::of`].
-    #[doc(hidden)]
     pub async fn is_new_copy(meta: &dyn MetaStore, name: &str) -> Result<bool> {
         let Some(found) = meta.get(COPY_KEY).await? else { return Ok(true) };
         Ok(parse_copy(&found.value)?.1 != name)

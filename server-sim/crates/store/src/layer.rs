@@ -27,7 +27,6 @@ pub trait Layer: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Returns the conversion between the inner log's LSNs and the caller's. The other methods see the inner ones.
-    #[doc(hidden)]
     fn lsn_map(&self, _shard: ShardId) -> LsnMap<'_> {
         LsnMap::default()
     }
@@ -38,7 +37,6 @@ pub trait Layer: Send + Sync + fmt::Debug + 'static {
     }
 
     /// [`LogStore::append_if`].
-    #[doc(hidden)]
     fn append_if(
         &self,
         shard: ShardId,

@@ -11,12 +11,9 @@ pub mod append_time;
 pub mod background;
 mod backoff;
 mod batch;
-#[doc(hidden)]
 pub mod concurrently;
-#[doc(hidden)]
 pub mod condition;
 pub mod contract;
-mod deprecated;
 pub mod disk;
 pub mod disk_full_log;
 pub mod embedded;
@@ -24,7 +21,6 @@ mod error;
 pub mod failpoints;
 mod fault_link;
 mod gate;
-#[doc(hidden)]
 pub mod id_jumps;
 mod identity;
 mod lag;
@@ -32,7 +28,6 @@ mod layer;
 mod log_store;
 mod log_throttle;
 mod lsn_map;
-#[doc(hidden)]
 pub mod memory;
 mod meta_mirror;
 mod meta_store;
@@ -43,7 +38,6 @@ mod peers;
 pub mod producer_table;
 mod replicas;
 mod retry;
-#[doc(hidden)]
 pub mod scrub;
 mod shard;
 mod stats;
@@ -54,7 +48,6 @@ pub use backoff::Backoff;
 pub use batch::{
     Appended, Gap, GapKind, MAX_BATCH_EXCESS, NewBatch, ProducerStamp, ReadChunk, ReadLimits, StoredBatch,
 };
-pub use deprecated::*;
 pub use error::{Result, StampError, StoreError};
 pub use fault_link::{FaultLink, LINK_TIMEOUT};
 pub use identity::StoreId;

@@ -70,7 +70,6 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     ///
     /// Returns the shards that lost replicas, which may include others that are stored with them. Unknown shards are
     /// ignored.
-    #[doc(hidden)]
     async fn lower_replicas(&self, _shards: &[ShardId], _replicas: u32) -> Result<Vec<ShardId>> {
         Err(StoreError::Io("this store does not replicate shards".into()))
     }
@@ -101,13 +100,11 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Begins a full pass of the scrub without a rate limit, in place of a running one, and returns at once.
     ///
     /// Afterwards, [`LogStore::scrub_report`] has a running pass, or a last one that began during or after this call.
-    #[doc(hidden)]
     async fn start_scrub(&self) -> Result<()> {
         Err(StoreError::Io("this store has no scrub".into()))
     }
 
     /// Returns the state of the scrub, and the known damage. All nodes of a cluster get the same report.
-    #[doc(hidden)]
     async fn scrub_report(&self) -> Result<ScrubReport> {
         Ok(ScrubReport::default())
     }
@@ -126,7 +123,6 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     ///
     /// # Errors
     /// Also [`StoreError::Conflict`] if the condition on the keys may not hold. Nothing was stored then.
-    #[doc(hidden)]
     async fn append_if(
         &self,
         _shard: ShardId,
@@ -139,14 +135,12 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Estimates the bytes of batches that a shard can still take at a priority. `None` if no limit is known.
     ///
     /// An unknown shard stands for one with the replicas of the metadata. This may block as [`LogStore::figures`] does.
-    #[doc(hidden)]
     fn room(&self, _shard: ShardId, _priority: Priority) -> Option<u64> {
         self.figures().free_bytes
     }
 
     /// Returns an LSN up to which no batch after `after` has idempotency keys: at least `after`, and otherwise at most
     /// the tail.
-    #[doc(hidden)]
     fn keyless_through(&self, _shard: ShardId, after: Lsn) -> Result<Lsn> {
         Ok(after)
     }
@@ -185,7 +179,6 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     ///
     /// If that read needs a round trip, a remote store fetches the data of the following ones at the same time. The
     /// call does not wait, and it does not change the result of any read.
-    #[doc(hidden)]
     fn prefetch(&self, _reads: &mut dyn Iterator<Item = (ShardId, Lsn)>, _limits: ReadLimits) {}
 
     /// Returns the LSN of the last durable batch, or `FIRST_LSN - 1` if nothing was ever appended.
@@ -194,7 +187,6 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Returns the lowest LSN that the shard can have assigned since the store was last restored, if it was.
     ///
     /// No lower LSN is ever assigned again, even if it is above the tail.
-    #[doc(hidden)]
     fn first_lsn_since_restore(&self, _shard: ShardId) -> Option<Lsn> {
         None
     }
@@ -226,7 +218,6 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Returns the last LSN that a retention of `secs` would remove now, if there is one. 0 is unlimited.
     ///
     /// An engine guards against wrong clocks as it does for the shard's own retention.
-    #[doc(hidden)]
     async fn find_expired(&self, shard: ShardId, secs: u32) -> Result<Option<Lsn>> {
         let kept = self.find_kept(shard, now_ms().saturating_sub(u64::from(secs) * 1000)).await?;
         Ok((secs > 0 && kept > self.trim_point(shard)?).then(|| kept - 1))
@@ -251,7 +242,6 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Counting starts at an arbitrary record, so only the difference between two results of one open store has a
     /// meaning. If `after` is the same in both, it is the number of records after it that were removed in between.
     /// Returns `None` if the engine cannot count exactly now. It may wait as [`LogStore::measure`] does.
-    #[doc(hidden)]
     async fn record_offset(&self, _shard: ShardId, _after: Lsn) -> Result<Option<i64>> {
         Ok(None)
     }
@@ -259,9 +249,8 @@ pub trait LogStore: Send + Sync + fmt::Debug + 'static {
     /// Returns the log's statistics. This may block briefly to query the free disk space.
     fn figures(&self) -> LogStats;
 
-    /// Internal. Returns the tail that a shard will have once the batches that already have an append time are stored.
+    /// Returns the tail that a shard will have once the batches that already have an append time are stored.
     /// An engine that does not know them returns the current tail.
-    #[doc(hidden)]
     fn accepted_tail(&self, shard: ShardId) -> Result<Lsn> {
         self.tail(shard)
     }

@@ -91,12 +91,6 @@ impl MetaFeeds {
         }
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `publish`")]
-    pub fn tell(&self, changes: &[MetaChange]) {
-        self.publish(changes)
-    }
-
     /// Ends every watch.
     pub fn close(&self) {
         self.feeds.lock().take();
@@ -173,12 +167,6 @@ impl MetaWatch {
             Some(gate) if gate.has_changed() => true,
             _ => self.sent.load(Ordering::Acquire) != self.taken,
         }
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `has_pending`")]
-    pub fn has_news(&self) -> bool {
-        self.has_pending()
     }
 
     /// Returns whether the watch is connected and has not been cut since it was last polled.

@@ -19,7 +19,6 @@ pub fn now_ms() -> u64 {
 }
 
 /// Makes [`now_ms`] on this thread continue from `start_ms` and follow tokio's clock, for simulations.
-#[doc(hidden)]
 pub fn follow_tokio_clock(start_ms: u64) {
     SIMULATED.set(Some((Instant::now(), Duration::from_millis(start_ms))));
 }

@@ -151,7 +151,6 @@ impl ProducerTable {
     ///
     /// # Errors
     /// Those of [`ProducerTable::check`].
-    #[doc(hidden)]
     pub fn check_skipping(
         &self,
         stamp: &ProducerStamp,
@@ -397,10 +396,6 @@ fn take<const N: usize>(input: &mut &[u8]) -> Option<[u8; N]> {
     *input = rest;
     Some(*head)
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `StampOutcome`")]
-pub type Verdict = StampOutcome;
 
 #[cfg(test)]
 mod tests {

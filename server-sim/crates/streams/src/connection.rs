@@ -10,8 +10,8 @@ use crate::preface::Preface;
 use bytes::Bytes;
 use hstream_cluster::listener::ListenerKey;
 pub use hstream_cluster::net::Peer;
-use hstream_cluster::net::internal::{NodeStream, NodeTransport};
 use hstream_cluster::net::{Listener, Socket};
+use hstream_cluster::net::{NodeStream, NodeTransport};
 use hstream_store::background;
 use std::future::Future as _;
 use std::io;
@@ -68,7 +68,6 @@ impl Acceptor {
     }
 
     /// Counts a new connection, or warns that the limit is reached.
-    #[doc(hidden)]
     pub fn admit(&self) -> Option<OwnedSemaphorePermit> {
         let permit = self.room.take();
         if permit.is_none()
@@ -84,7 +83,6 @@ impl Acceptor {
     }
 
     /// Like [`ListenSocket::serve`], for the internal port.
-    #[doc(hidden)]
     pub async fn serve_nodes(self: Arc<Self>, socket: Listener, transport: Arc<dyn NodeTransport>) {
         serve(socket, None, Handshake::Node(transport), self).await;
     }
@@ -92,12 +90,6 @@ impl Acceptor {
     /// Returns the permit pool that limits connections.
     pub fn permits(&self) -> Arc<PermitPool> {
         self.room.clone()
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `permits`")]
-    pub fn places(&self) -> Arc<PermitPool> {
-        self.permits()
     }
 }
 
@@ -356,11 +348,3 @@ impl AsyncWrite for Connection {
         Pin::new(&mut self.get_mut().transport).poll_shutdown(context)
     }
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ListenSocket`")]
-pub type Door = ListenSocket;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `Acceptor`")]
-pub type Threshold = Acceptor;

@@ -1,7 +1,7 @@
 //! Gives a server error its SQLSTATE, its position and its subject.
 //!
-//! The variants of [`ServerError`] are released, and cannot gain a field. So a diagnosis that does not follow from the
-//! class is kept in `extra`, and is taken out before the error is shown or sent.
+//! A diagnosis that does not follow from the class is kept in `extra` of the [`ServerError`], and is taken out before
+//! the error is shown or sent.
 
 use crate::error::{Class, Code, ServerError};
 use hstreamdb_proto::sql_error::{Diagnosis, Position, SqlState, Violation};
@@ -27,7 +27,6 @@ struct Diagnosed<'a> {
     violation: Option<Violation>,
 }
 
-#[doc(hidden)]
 impl ServerError {
     /// Creates an error whose detail is a whole sentence that names its subject.
     ///
@@ -42,6 +41,7 @@ impl ServerError {
         self.with(|diagnosed| diagnosed.is_explained = true)
     }
 
+    /// Whether the error has the mark of [`ServerError::with_explanation`].
     pub fn is_explained(&self) -> bool {
         self.diagnosed().is_some_and(|inner| inner.is_explained)
     }
@@ -52,6 +52,7 @@ impl ServerError {
         has_subject.then(|| self.detail())
     }
 
+    /// Adds the SQLSTATE and the position, which do not change the message.
     #[must_use]
     pub fn with_diagnosis(self, diagnosis: Diagnosis) -> ServerError {
         if self.known_diagnosis() == Some(diagnosis) {
@@ -85,14 +86,17 @@ impl ServerError {
         }
     }
 
+    /// Returns the violated constraint, if the error names one.
     pub fn violation(&self) -> Option<Violation> {
         self.diagnosed()?.violation
     }
 
+    /// Returns the advice for a PostgreSQL client, if there is any.
     pub fn hint(&self) -> Option<&str> {
         self.diagnosed()?.hint
     }
 
+    /// Whether the failed statement has written something.
     pub fn has_written(&self) -> bool {
         self.diagnosed().is_some_and(|inner| inner.has_written)
     }
@@ -121,6 +125,7 @@ impl ServerError {
         ServerError::new(self.class().unwrap_or(Class::Unclassified), json!({ FIELD: diagnosed }))
     }
 
+    /// Adds a diagnosis that has only a SQLSTATE.
     #[must_use]
     pub fn with_state(self, state: SqlState) -> ServerError {
         self.with_diagnosis(Diagnosis::of(state))

@@ -12,7 +12,6 @@ use hstreamdb_proto::metadata::{OTHER_CLUSTER, producer_error};
 use serde_json::Value;
 
 /// The general category of an error. Each protocol maps it to its own status.
-#[doc(hidden)]
 pub use tonic::Code;
 
 /// Result of a domain operation.
@@ -55,7 +54,6 @@ macro_rules! classes {
             }
 
             /// Returns the `error` field of the JSON body.
-            #[doc(hidden)]
             pub fn number(self) -> i32 {
                 match self {
                     $($(Class::$name => code::$number,)?)*
@@ -247,8 +245,7 @@ classes! {
 
     /// A statement waits for its outcome, and its table has stopped.
     TableNotRunning => FailedPrecondition, QueryNotRunning as TABLE_NOT_RUNNING, "TableNotRunning";
-    /// Internal. Holds a plain error with its diagnosis. No method reports this class.
-    #[doc(hidden)]
+    /// Holds a plain error with its diagnosis. No method reports this class.
     Unclassified => Unknown, InternalError, "Unclassified";
 }
 
@@ -272,7 +269,6 @@ impl ServerError {
     }
 
     /// Returns the status code.
-    #[doc(hidden)]
     pub fn code(&self) -> Code {
         match &*self.bare() {
             ServerError::Classified { class, .. } => class.status(),
@@ -281,7 +277,6 @@ impl ServerError {
     }
 
     /// Returns the detail if it is a text, and otherwise the whole message.
-    #[doc(hidden)]
     pub fn detail(&self) -> String {
         match &*self.bare() {
             ServerError::Classified { extra: Value::String(text), .. } => text.clone(),
@@ -290,7 +285,6 @@ impl ServerError {
     }
 
     /// Reverses [`ServerError::to_wire`]. The message of an unknown class stays as it is, so it can be passed on.
-    #[doc(hidden)]
     pub fn from_wire(status: Code, message: &str) -> Self {
         let classified = ErrorBody::parse(message).and_then(|body| {
             let sent = (status, body.error, body.message.as_str());

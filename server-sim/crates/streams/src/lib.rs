@@ -10,7 +10,6 @@ pub mod connection;
 mod diagnosis;
 pub mod error;
 mod heartbeat;
-#[doc(hidden)]
 pub mod idempotency;
 pub mod limits;
 pub mod named_producer;

@@ -10,8 +10,7 @@ use tonic::Status;
 /// script is never truncated.
 const MAX_DETAIL: usize = 4096;
 
-/// Internal. The trailer that tells another node that [`ServerError::is_explained`] holds.
-#[doc(hidden)]
+/// The trailer that tells another node that [`ServerError::is_explained`] holds.
 pub const IS_EXPLAINED: &str = "x-hstream-explained";
 
 /// Converts an error to a gRPC status, truncating long details.

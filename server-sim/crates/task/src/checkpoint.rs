@@ -119,12 +119,6 @@ impl CheckpointStore {
         }
         Err(StoreError::Conflict { key: self.claim.resource().key() })
     }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `put_with_retry`")]
-    pub async fn put_patiently(&self, values: Vec<(String, Bytes)>) -> Result<(), StoreError> {
-        self.put_with_retry(values).await
-    }
 }
 
 /// Lists the values under `prefix` of the task whose key prefix is `task`. Works on any node,
@@ -202,10 +196,6 @@ async fn run_blocking(
     }
     tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| Err(error.to_string()))
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `CheckpointStore`")]
-pub type Saved = CheckpointStore;
 
 #[cfg(test)]
 mod tests {

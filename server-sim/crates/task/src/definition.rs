@@ -1,7 +1,7 @@
 //! Traits and functions for stored task definitions.
 
 use super::desired_state::Intent;
-use hstream_store::{Mirror, StoreError};
+use hstream_store::{MirrorState, StoreError};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ pub trait TaskDefinition {
 }
 
 /// An in-memory mirror of the definitions of one kind of task.
-pub trait TaskCatalog: Mirror<Error = StoreError> {
+pub trait TaskCatalog: MirrorState<Error = StoreError> {
     /// The stored definition of a task.
     type Definition;
 

@@ -22,7 +22,6 @@
 mod backoff;
 pub mod checkpoint;
 mod definition;
-mod deprecated;
 mod desired_state;
 mod entries;
 mod health;
@@ -39,16 +38,10 @@ pub use status::{Activity, Position, Positions, Status, Waiting};
 pub use backoff::backoff_delay;
 pub use checkpoint::CheckpointStore;
 pub use definition::{TaskCatalog, TaskDefinition, decode_definition, new_task, producer};
-#[doc(hidden)]
 pub use entries::TaskEntries;
-#[doc(hidden)]
 pub use health::{Health, Retry, TableHealth, TableState};
 pub use manager::{KeyVersions, ManagedTask, Manager};
 pub use progress::Progress;
 pub use registry::{TaskHandle, TaskRegistry};
 pub use runner::{Runner, StopSignal};
 pub use supervision::{Tasks, supervise};
-
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use deprecated::*;

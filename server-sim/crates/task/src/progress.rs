@@ -136,8 +136,7 @@ impl Progress {
     }
 }
 
-/// Internal: the problems that do not end a run.
-#[doc(hidden)]
+/// The problems that do not end a run.
 impl Progress {
     /// Returns a snapshot, whose texts may contain secrets.
     pub fn health(&self) -> Health {
@@ -221,7 +220,6 @@ impl Progress {
     }
 
     /// Like [`Progress::set_behind`], for a failure that is retried. The first one sets [`Health::failing_since_ms`].
-    #[doc(hidden)]
     pub fn set_behind_while_retrying(&self) {
         self.change_health(|health| {
             let is_first = !std::mem::replace(&mut health.is_behind, true);

@@ -96,11 +96,10 @@ impl Status {
         self.encode_with(&Health::default())
     }
 
-    /// Internal. Like [`Status::encode`], with the field `health`. A node of 0.7 drops it when it runs the task.
+    /// Like [`Status::encode`], with the field `health`. A node of 0.7 drops it when it runs the task.
     ///
     /// # Errors
     /// JSON serialisation fails.
-    #[doc(hidden)]
     pub fn encode_with(&self, health: &Health) -> Result<Bytes, StoreError> {
         #[derive(Serialize)]
         struct Stored<'a> {
@@ -120,8 +119,7 @@ impl Status {
         serde_json::from_slice(value).unwrap_or_default()
     }
 
-    /// Internal. Decodes the health in a stored status, if it has one.
-    #[doc(hidden)]
+    /// Decodes the health in a stored status, if it has one.
     pub fn decode_health(value: &[u8]) -> Option<Health> {
         #[derive(Deserialize)]
         struct Stored {

@@ -1,4 +1,4 @@
-//! Time zones: their names, their offsets, and the instant of a wall-clock time. Internal to the server's crates.
+//! Time zones: their names, their offsets, and the instant of a wall-clock time.
 #![forbid(unsafe_code)]
 
 mod changes;
@@ -17,7 +17,6 @@ const UTC_NAMES: [&str; 9] =
     ["UTC", "UCT", "Universal", "Zulu", "GMT", "GMT0", "GMT+0", "GMT-0", "Greenwich"];
 
 /// A time zone. The default is UTC.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Zone {
     /// The IANA zone `UTC`.
@@ -152,7 +151,6 @@ impl fmt::Display for Zone {
 }
 
 /// Writes an offset as PostgreSQL does: `+02`, `+05:30` or `-04:56:02`.
-#[doc(hidden)]
 pub fn short_offset(offset: FixedOffset) -> String {
     let mut text = offset.to_string();
     text.truncate(text.trim_end_matches(":00").len());

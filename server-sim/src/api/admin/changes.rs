@@ -1,7 +1,6 @@
 //! Classifies admin commands for the audit log.
 
 use crate::audit::Change;
-use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches};
 
 /// What a command does.
@@ -10,8 +9,6 @@ enum Effect {
     Reads,
     /// It is logged as this operation, with all its arguments.
     Changes(&'static str),
-    /// It reads, unless an option is given.
-    ChangesWithOptions(&'static str),
 }
 
 /// The arguments that name the resource of a command.
@@ -19,20 +16,14 @@ const RESOURCE_ARGUMENTS: [&str; 2] = ["name", "id"];
 
 /// Returns the effect of a command, given without aliases and arguments.
 fn effect(command: &str) -> Option<Effect> {
-    use Effect::{Changes, ChangesWithOptions, Reads};
+    use Effect::{Changes, Reads};
     Some(match command {
         "reset-stats" => Changes("reset_stats"),
         "init" => Changes("init_cluster"),
         "forget" => Changes("forget_node"),
         "stream create" => Changes("create_stream"),
-        "stream alter" => Changes("alter_stream"),
-        "stream raise-replicas" => Changes("raise_replicas"),
-        "stream lower-replicas" => Changes("lower_replicas"),
         "stream delete" => Changes("delete_stream"),
         "sub create" => Changes("create_subscription"),
-        "sub policy" | "sub queue" => ChangesWithOptions("alter_subscription"),
-        "sub seek" => Changes("seek_subscription"),
-        "sub redrive" => Changes("redrive_subscription"),
         "sub delete" => Changes("delete_subscription"),
         "sub deleteall" => Changes("delete_all_subscriptions"),
         "query resume" => Changes("resume_query"),
@@ -40,8 +31,8 @@ fn effect(command: &str) -> Option<Effect> {
         "connector delete" => Changes("delete_connector"),
         "meta clean-connectors" => Changes("clean_connectors"),
         "stats" | "lookup" | "status" | "check" | "ready" => Reads,
-        "stream list" | "stream describe" | "stream storage" | "stream check" => Reads,
-        "sub list" | "sub describe" | "sub check" | "sub policies" | "sub lag" => Reads,
+        "stream list" | "stream describe" => Reads,
+        "sub list" | "sub describe" | "sub check" => Reads,
         "query list" | "query status" | "query describe" | "view list" => Reads,
         "connector list" | "connector describe" => Reads,
         "meta list" | "meta get" | "meta get-task" | "meta info" => Reads,
@@ -65,13 +56,9 @@ pub(super) fn change(mut grammar: &clap::Command, mut matches: &ArgMatches) -> O
         let values = matches.try_get_raw(argument.get_id().as_str()).ok()??;
         Some(values.map(|value| value.to_string_lossy()).collect::<Vec<_>>().join(","))
     };
-    let is_given = |argument: &&Arg| {
-        value(argument).is_some() && matches.value_source(&name(argument)) == Some(ValueSource::CommandLine)
-    };
     let operation = match effect(&command) {
         Some(Effect::Reads) => return None,
-        Some(Effect::ChangesWithOptions(_)) if !options.iter().any(is_given) => return None,
-        Some(Effect::Changes(operation) | Effect::ChangesWithOptions(operation)) => operation,
+        Some(Effect::Changes(operation)) => operation,
         None => return Some(Change::new("admin", &command)),
     };
     let change = Change::new(operation, &resource.into_iter().find_map(value).unwrap_or_default());

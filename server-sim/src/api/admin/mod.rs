@@ -16,7 +16,6 @@ mod query;
 mod stats;
 mod stream;
 mod sub;
-mod sub_extensions;
 mod view;
 
 use output::CommandOutput;
@@ -198,13 +197,11 @@ mod tests {
     #[test]
     fn only_modifying_commands_produce_an_audit_entry() {
         let change = |line: &str| parse(line).unwrap().unwrap().1;
-        let seek = Change::new("seek_subscription", "s").with("to", "-2h").with("force", true);
-        assert_eq!(change("server subscription seek s --to -2h -f"), Some(seek));
-        let policy = Change::new("alter_subscription", "s").with("max_deliveries", 0);
-        assert_eq!(change("server sub policy s --max-deliveries 0"), Some(policy));
+        let deletion = Change::new("delete_subscription", "s").with("force", true);
+        assert_eq!(change("server subscription delete s -f"), Some(deletion));
         assert_eq!(change("server connector delete --id c"), Some(Change::new("delete_connector", "c")));
         assert_eq!(change("server connector delete c"), Some(Change::new("delete_connector", "c")));
-        for line in ["server sub policy s", "server sub queue s", "server stream list"] {
+        for line in ["server sub describe s", "server sub check", "server stream list"] {
             assert_eq!(change(line), None, "{line}");
         }
     }

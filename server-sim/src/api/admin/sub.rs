@@ -1,7 +1,6 @@
 //! The `sub` admin commands.
 
 use super::output::CommandOutput;
-use super::sub_extensions::SubExtension;
 use crate::api::subscription as calls;
 use crate::auth::Right;
 use crate::cluster::ownership::Kind;
@@ -58,8 +57,6 @@ pub(super) enum Sub {
     },
     /// List the subscriptions that cannot write dead letters, with the cause and the remedy
     Check,
-    #[command(flatten)]
-    Extension(SubExtension),
     /// Delete all subscriptions
     #[command(name = "deleteall")]
     DeleteAll {
@@ -80,7 +77,6 @@ impl Sub {
     pub(super) fn owned(&self) -> Option<&str> {
         match self {
             Sub::Delete { id, .. } => Some(id),
-            Sub::Extension(command) => command.owned(),
             _ => None,
         }
     }
@@ -124,7 +120,6 @@ impl Sub {
                 let rows: Vec<_> = concurrently::try_all(checks).await?.into_iter().flatten().collect();
                 Ok(CommandOutput::table(["Subscription ID", "Notice"], rows))
             }
-            Sub::Extension(command) => command.run(node).await,
             Sub::Describe { id } => {
                 let Resources { subscriptions, .. } = node.subscription(Right::Describe, &id)?;
                 Ok(describe(node, [subscriptions.get(&id)?]))

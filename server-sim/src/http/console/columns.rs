@@ -1,6 +1,6 @@
 //! The declared columns of a stream or a table.
 
-use hstream_query::internal::{Schema, SchemaColumn};
+use hstream_query::engine::{Schema, SchemaColumn};
 use serde::Serialize;
 
 #[derive(Debug, Serialize)]

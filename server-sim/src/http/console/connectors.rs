@@ -12,7 +12,7 @@ use crate::operations::node_stats;
 use axum::Json;
 use axum::extract::{Path, Query};
 use futures::future::join_all;
-use hstream_connectors::internal::problems;
+use hstream_connectors::problems;
 use hstream_store::Lag;
 use hstream_task::{Health, TableHealth};
 use hstreamdb_proto::internal::ConnectorFigures;

@@ -17,7 +17,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use axum::{Extension, Json};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use hstream_records::internal::{preview, shorten};
+use hstream_records::{preview, shorten};
 use hstreamdb_proto::api::{HStreamRecord, RecordId};
 use prost::Message as _;
 use serde::{Deserialize, Serialize};

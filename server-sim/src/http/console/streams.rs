@@ -14,7 +14,7 @@ use crate::stream::{Shard, Stream, StreamId};
 use axum::Json;
 use axum::extract::{Path, Query};
 use futures::{StreamExt as _, stream};
-use hstream_query::internal::SchemaKind;
+use hstream_query::engine::SchemaKind;
 use hstreamdb_proto::internal::StreamFigures;
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;

@@ -4,7 +4,7 @@ use super::page::Page;
 use super::snapshot::Snapshot;
 use crate::cluster::Phase;
 use crate::limits::Usage;
-use hstream_query::internal::MemoryUsage;
+use hstream_query::MemoryUsage;
 use std::fmt;
 
 pub(super) const PHASES: [(Phase, &str); 4] = [

@@ -3,9 +3,8 @@
 use super::grpc_status::sql_status_to_problem;
 use super::grpc_status::status_to_problem;
 use super::input::bad_request;
-use crate::api::response;
+use crate::api::{response, sql};
 use crate::cluster::NodeId;
-use crate::edition::EditionValues;
 use crate::http::caller::Caller;
 use crate::http::context::HttpContext;
 use crate::http::loopback::Loopback;
@@ -37,11 +36,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout of a call that waits for a connector program.
 const CONNECTOR_CALL_TIMEOUT: Duration = Duration::from_secs(150);
 
-/// Makes calls with the token and the edition of an HTTP request.
+/// Makes calls with the token of an HTTP request.
 #[derive(Debug, Clone)]
 pub(in crate::http) struct Calls {
     pub(super) context: HttpContext,
-    pub(super) defaults: EditionValues,
     caller: Caller,
 }
 
@@ -51,8 +49,8 @@ impl FromRequestParts<HttpContext> for Calls {
     async fn from_request_parts(parts: &mut Parts, context: &HttpContext) -> Result<Self, Problem> {
         let caller = parts.extensions.get::<Caller>().cloned().unwrap_or_default();
         let year = parts.headers.get(EDITION).map(|year| year.as_bytes());
-        let defaults = EditionValues::of_header(year).map_err(|why| bad_request(&why))?;
-        Ok(Calls { context: context.clone(), defaults, caller })
+        sql::check_header(year).map_err(|why| bad_request(&why))?;
+        Ok(Calls { context: context.clone(), caller })
     }
 }
 
@@ -67,11 +65,7 @@ impl Calls {
 
     /// Builds a request without a deadline.
     pub(super) fn request<T>(&self, message: T) -> Request<T> {
-        let mut request = Loopback::request(&self.caller, message);
-        if let Some(year) = self.defaults.year() {
-            request.metadata_mut().insert(EDITION, year.into());
-        }
-        request
+        Loopback::request(&self.caller, message)
     }
 
     /// Calls this node.

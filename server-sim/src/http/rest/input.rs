@@ -88,10 +88,10 @@ pub(super) fn stalled(within: Duration) -> Problem {
     Problem::new(StatusCode::REQUEST_TIMEOUT, &text)
 }
 
-/// Decodes a body as text, detecting its encoding.
+/// Decodes a body as text.
 ///
 /// # Errors
-/// 400 if it is neither UTF-8 nor UTF-16.
+/// 400 if it is neither UTF-8 nor UTF-16 with a byte-order mark.
 pub(super) fn text(body: &[u8]) -> Result<Cow<'_, str>, Problem> {
     encoding::decode(body).map_err(|reason| bad_request(&format!("the body is not JSON: {reason}")))
 }
@@ -311,6 +311,6 @@ mod tests {
         assert!(problem.message.len() < 2 * MAX_REASON_BYTES, "{}", problem.message.len());
         assert!(problem.message.starts_with("the body is wrong at most: "), "{}", problem.message);
         let problem = text(b"{\"name\":\"Z\xfcrich\"}").unwrap_err();
-        assert!(problem.message.contains("Windows-1252"), "{}", problem.message);
+        assert!(problem.message.contains("save it as UTF-8"), "{}", problem.message);
     }
 }

@@ -124,8 +124,8 @@ async fn list_jobs(
     };
     let request =
         wire::ListJobsRequest { subscription_id, state: state.into(), cursor, limit, reason, stage };
-    let page = calls.manage(request.clone()).await?;
-    let jobs = page.jobs.into_iter().filter(|job| request.has_stage_of(job));
+    let page = calls.manage(request).await?;
+    let jobs = page.jobs.into_iter();
     Ok(Json(JobPage { jobs: jobs.map(JobInfo::from).collect(), next_cursor: page.next_cursor }))
 }
 
@@ -220,7 +220,7 @@ struct Cancellation {
 
 /// Cancels a job by the id that its append returned.
 ///
-/// A running attempt continues. Every node must run release 0.9 or later.
+/// A running attempt continues.
 #[utoipa::path(post, path = "/v1/queues/{queue}/jobs/{job}/cancel", tag = "Queues",
     params(("queue" = String, Path, min_length = 1, max_length = 255),
         ("job" = String, Path, pattern = "^[0-9]+-[0-9]+-[0-9]+$"), Cancellation),
@@ -232,9 +232,6 @@ async fn cancel_job(
 ) -> Result<Json<CancelledJob>, Problem> {
     let request = wire::CancelJobRequest { subscription_id, id: Some(job_id(&job)?), include_dead };
     let response = calls.manage(request).await?;
-    if include_dead && response.may_have_missed_dead_job() {
-        return Err(Problem::new(StatusCode::NOT_IMPLEMENTED, jobs::OWNER_IGNORES_DEAD_JOBS));
-    }
     let outcome = match response {
         wire::CancelJobResponse { was_finished: true, .. } => CancelOutcome::Finished,
         wire::CancelJobResponse { was_delivered: true, .. } => CancelOutcome::Delivered,
@@ -252,7 +249,7 @@ struct RetriedJob {
 
 /// Runs a job now that is in a back-off or dead.
 ///
-/// A later redrive skips it. Every node must run release 0.9 or later.
+/// A later redrive skips it.
 #[utoipa::path(post, path = "/v1/queues/{queue}/jobs/{job}/retry", tag = "Queues",
     params(("queue" = String, Path, min_length = 1, max_length = 255),
         ("job" = String, Path, pattern = "^[0-9]+-[0-9]+-[0-9]+$")),

@@ -5,9 +5,7 @@ use axum::Router;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use hstreamdb_proto::metadata::EDITION;
 use utoipa::OpenApi;
-use utoipa::openapi::path::{ParameterBuilder, ParameterIn};
 use utoipa::openapi::schema::{ArrayBuilder, Schema, Type};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{Content, ObjectBuilder, Ref, RefOr, Required, ResponseBuilder};
@@ -18,17 +16,6 @@ use utoipa_axum::router::OpenApiRouter;
 const NAME_DESCRIPTION: &str = "Letters, digits, `-` and `_`; the first is a letter.";
 /// Maximum name length.
 const MAX_NAME_LEN: usize = 255;
-/// The paths whose `POST` has other defaults with an edition.
-const PATHS_WITH_EDITION: [&str; 8] = [
-    "/v1/queues",
-    "/v1/streams",
-    "/v1/streams/{stream}",
-    "/v1/streams/{stream}/records",
-    "/v1/subscriptions",
-    "/v1/connectors",
-    "/v1/queries",
-    "/v1/sql",
-];
 
 #[derive(OpenApi)]
 #[openapi(
@@ -76,16 +63,7 @@ fn finished(mut document: utoipa::openapi::OpenApi) -> Vec<u8> {
         let content = Content::new(Some(Ref::from_schema_name("Problem")));
         RefOr::T(ResponseBuilder::new().description("Error").content("application/json", content).build())
     };
-    for (path, item) in &mut document.paths.paths {
-        if let Some(post) = item.post.as_mut().filter(|_| PATHS_WITH_EDITION.contains(&path.as_str())) {
-            let header = ParameterBuilder::new()
-                .name(EDITION)
-                .parameter_in(ParameterIn::Header)
-                .required(Required::False)
-                .description(Some("The edition whose defaults apply to the options that the request omits."))
-                .schema(Some(ObjectBuilder::new().schema_type(Type::String).enum_values(Some(["2027"]))));
-            post.parameters.get_or_insert_default().push(RefOr::T(header.build()));
-        }
+    for item in document.paths.paths.values_mut() {
         let operations = [&mut item.get, &mut item.post, &mut item.delete, &mut item.patch];
         for operation in operations.into_iter().flatten() {
             for parameter in operation.parameters.iter_mut().flatten() {

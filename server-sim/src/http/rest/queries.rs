@@ -149,11 +149,10 @@ impl From<QueryDetails> for QueryInfo {
     }
 }
 
-/// Returns access to the node, if it has a SQL engine and the caller has any rights.
+/// Returns access to the node, if the caller has any rights.
 fn node(calls: &Calls) -> Result<Access, Problem> {
     let node = calls.access()?;
-    let has_sql = node.cluster().and_then(|node| node.as_server().queries.context().engine());
-    has_sql.map_err(error_to_problem)?;
+    node.cluster().map_err(error_to_problem)?;
     Ok(node)
 }
 
@@ -168,7 +167,7 @@ async fn list_queries(calls: Calls) -> Result<Json<Vec<QueryInfo>>, Problem> {
     Ok(Json(live_queries(&node(&calls)?).await.into_iter().map(QueryInfo::from).collect()))
 }
 
-/// Creates a query. Without an edition or `START`, it reads only the records that are appended after the response.
+/// Creates a query. It includes the stored records, unless it has `START = LATEST`.
 #[utoipa::path(post, path = "/v1/queries", tag = "Queries", request_body = NewQuery,
     responses((status = OK, body = QueryInfo)))]
 async fn create_query(
@@ -176,14 +175,12 @@ async fn create_query(
     JsonBody(NewQuery { name, sql }): JsonBody<NewQuery>,
 ) -> Result<Json<QueryInfo>, Problem> {
     let node = node(&calls)?;
-    let mut settings =
-        Settings { creates_query: true, ..calls.defaults.apply(node.as_server().queries.settings()) };
+    let dialect = node.as_server().queries.default_dialect();
+    let settings = Settings { creates_query: true, ..Settings::of_client(dialect) };
     let mut statement = Prepared::new(&node, SqlText::new(&sql, settings)).await;
     // The response has no room for a warning, so a query that differs remains an error.
-    if settings.if_not_exists
-        && statement.as_ref().is_ok_and(|statement| statement.repeated_query().is_none())
-    {
-        settings.if_not_exists = false;
+    if statement.as_ref().is_ok_and(|statement| statement.repeated_query().is_none()) {
+        let settings = Settings { if_not_exists: false, ..settings };
         statement = Prepared::new(&node, SqlText::new(&sql, settings)).await;
     }
     if statement.as_ref().is_ok_and(|statement| !statement.creates_stream_query()) {

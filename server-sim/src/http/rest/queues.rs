@@ -9,7 +9,6 @@ use crate::http::context::HttpContext;
 use crate::http::problem::Problem;
 use axum::Json;
 use hstreamdb_proto::api::SpecialOffset;
-use hstreamdb_proto::edition::Scope;
 use hstreamdb_proto::management::{CreateQueueRequest, DeleteQueueRequest};
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -63,7 +62,7 @@ struct NewQueue {
     #[serde(default, deserialize_with = "given")]
     #[schema(minimum = 1, maximum = 604800, value_type = u32, required = false)]
     idempotency_window_secs: Option<u32>,
-    /// Whether a job that was running at two lost workers waits for the back-off. Default: only with an edition.
+    /// Whether a job that was running at two lost workers waits for the back-off. Default: true.
     backoff_on_lost_worker: Option<bool>,
 }
 
@@ -108,7 +107,7 @@ async fn create_queue(calls: Calls, JsonBody(new): JsonBody<NewQueue>) -> Result
         offset: new.offset.map(|offset| SpecialOffset::from(offset) as i32),
         idempotency_window_secs: new.idempotency_window_secs,
         backoff_on_lost_worker: new.backoff_on_lost_worker,
-        default_backoff_on_lost_worker: calls.defaults.is(Scope::Queue, "backoff_on_lost_worker", "true"),
+        default_backoff_on_lost_worker: true,
     };
     let queue = calls.manage(request).await?;
     Ok(Json(QueueInfo {

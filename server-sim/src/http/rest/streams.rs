@@ -13,7 +13,6 @@ use hstreamdb_proto::api::{
     DeleteStreamRequest, GetStreamRequest, GetTailRecordIdRequest, ListStreamsRequest,
     ReadShardStreamRequest, RecordId, Shard, Stream, TrimShardRequest, TrimShardsRequest, TrimStreamRequest,
 };
-use hstreamdb_proto::edition::Scope;
 use hstreamdb_proto::management::{
     ChosenStreamSettings, CreateLimitedStreamRequest, GetStreamStorageRequest,
 };
@@ -67,7 +66,7 @@ struct NewStream {
     /// Succeed if the stream exists, and leave it unchanged. Another `shard_count` is an error, and other given
     /// settings that differ are reported in `warning`.
     #[serde(default, deserialize_with = "given_flag")]
-    #[schema(value_type = bool, required = false)]
+    #[schema(value_type = bool, required = false, default = true)]
     if_not_exists: Option<bool>,
     /// Ignored.
     #[serde(rename = "creation_time")]
@@ -145,7 +144,7 @@ async fn create_stream(calls: Calls, JsonBody(new): JsonBody<NewStream>) -> Resu
         if_not_exists,
         ..
     } = new;
-    let if_not_exists = if_not_exists.unwrap_or(calls.defaults.is(Scope::Stream, "if_not_exists", "true"));
+    let if_not_exists = if_not_exists.unwrap_or(true);
     let request = CreateLimitedStreamRequest {
         stream_name: stream_name.clone(),
         replication_factor,

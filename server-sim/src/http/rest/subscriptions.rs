@@ -17,7 +17,6 @@ use hstreamdb_proto::api::{
     Consumer, DeleteSubscriptionRequest, GetSubscriptionRequest, ListConsumersRequest,
     ListSubscriptionsRequest, ListSubscriptionsWithPrefixRequest, SpecialOffset, Subscription,
 };
-use hstreamdb_proto::edition::Scope;
 use hstreamdb_proto::management::{
     AlterSubscriptionRequest, ChosenSubscriptionSettings, GetStreamStorageRequest,
     GetSubscriptionPolicyRequest,
@@ -75,7 +74,7 @@ struct NewSubscription {
     #[serde(default, deserialize_with = "whole")]
     #[schema(minimum = 0, maximum = 2147483647, default = 10000)]
     max_unacked_records: i32,
-    /// Default: `EARLIEST` with an edition, and otherwise `LATEST`.
+    /// Default: `EARLIEST`.
     offset: Option<Begin>,
     /// Whether the unacknowledged records of a disconnected consumer are redelivered immediately instead of
     /// after the ack timeout.
@@ -104,7 +103,7 @@ struct NewSubscription {
     /// Succeed if the subscription exists, and leave it unchanged. Another stream, `strict_order` or `shared` is an
     /// error, and other given settings that differ are reported in `warning`.
     #[serde(default, deserialize_with = "given_flag")]
-    #[schema(value_type = bool, required = false)]
+    #[schema(value_type = bool, required = false, default = true)]
     if_not_exists: Option<bool>,
     /// Ignored.
     #[serde(rename = "creation_time")]
@@ -220,16 +219,13 @@ async fn create_subscription(
         shared: new.shared,
         hold_records: new.hold_records,
     };
-    let is_default = |option, value| calls.defaults.is(Scope::Subscription, option, value);
-    let if_not_exists = new.if_not_exists.unwrap_or(is_default("if_not_exists", "true"));
-    let offset =
-        if is_default("offset", "earliest") { SpecialOffset::Earliest } else { SpecialOffset::Latest };
+    let if_not_exists = new.if_not_exists.unwrap_or(true);
     let message = Subscription {
         subscription_id: new.subscription_id.clone(),
         stream_name: new.stream_name.clone(),
         ack_timeout_seconds: chosen.ack_timeout_secs.unwrap_or(600),
         max_unacked_records: chosen.max_unacked_records.unwrap_or(10_000),
-        offset: chosen.offset.unwrap_or(offset) as i32,
+        offset: chosen.offset.unwrap_or(SpecialOffset::Earliest) as i32,
         creation_time: None,
     };
     let flags = [

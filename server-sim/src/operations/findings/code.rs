@@ -89,7 +89,6 @@ codes! {
         ReplicasMissing = "replicas_missing",
         ScrubIncomplete = "scrub_incomplete",
         CertificateExpires = "certificate_expires",
-        TimeZoneIgnored = "time_zone_ignored",
         RollbackIncomplete = "rollback_incomplete",
         RecordsLost = "records_lost",
         RecordsExpireSoon = "records_expire_soon",

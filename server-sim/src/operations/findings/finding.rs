@@ -4,7 +4,7 @@ use super::code::FindingCode;
 use crate::error::Result;
 use crate::node_state::access::Access;
 use crate::stream::holds::ReaderId;
-use hstream_query::internal::quoted_name;
+use hstream_query::engine::quoted_name;
 use hstreamdb_proto::management::Finding;
 use std::fmt::{self, Display};
 use std::time::Duration;

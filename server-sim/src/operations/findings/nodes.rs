@@ -7,7 +7,7 @@ use crate::cluster::{Member, MemberState, NodeId, Phase};
 use crate::disk_space::DiskSpace;
 use crate::node_state::context::NodeContext;
 use crate::store::LogStats;
-use hstream_query::internal::MemoryUsage;
+use hstream_query::MemoryUsage;
 use hstreamdb_proto::management::Finding;
 
 /// With less space, the disk is almost full however little is stored.

@@ -5,21 +5,15 @@ use super::code::FindingCode;
 use super::finding::Subject;
 use crate::node_state::context::NodeContext;
 use crate::node_state::postgres_sessions::PostgresSessions;
-use crate::node_state::recent_case::RecentCase;
 use hstreamdb_proto::management::Finding;
 
-pub(super) fn check(node: &NodeContext) -> impl Iterator<Item = Finding> + use<> {
+pub(super) fn check(node: &NodeContext) -> Option<Finding> {
     let subject = Subject::new("node", node.me());
-    let finding = |cases: &RecentCase, code: FindingCode, remedy: String| {
-        let (age, case) = cases.recent()?;
-        Some(subject.finding(code, format!("{subject}: {case} (last seen {} ago)", span(age)), remedy))
-    };
-    let for_zones = format!("{}; times that are already stored stay shifted", PostgresSessions::ZONE_REMEDY);
-    let for_rollbacks = format!(
+    let (age, case) = node.postgres.kept_writes.recent()?;
+    let text = format!("{subject}: {case} (last seen {} ago)", span(age));
+    let remedy = format!(
         "the node's log names the application; correct its rows, {}",
         PostgresSessions::ROLLBACK_REMEDY
     );
-    let zones = finding(&node.postgres.ignored_zones, FindingCode::TimeZoneIgnored, for_zones);
-    let rollbacks = finding(&node.postgres.kept_writes, FindingCode::RollbackIncomplete, for_rollbacks);
-    zones.into_iter().chain(rollbacks)
+    Some(subject.finding(FindingCode::RollbackIncomplete, text, remedy))
 }

@@ -12,7 +12,7 @@ use crate::operations::storage_usage::{MeasuredLog, MeasuredLogs, measure};
 use crate::store::{concurrently, now_ms};
 use crate::stream::Stream;
 use crate::stream::holds::{Holder, ReaderId, ReaderKind};
-use hstream_query::internal::quoted_name;
+use hstream_query::engine::quoted_name;
 use hstreamdb_proto::management::Finding;
 use std::time::Duration;
 

@@ -53,9 +53,6 @@ async fn create_parts(node: &Access, request: &CreateQueueRequest, parts: &Parts
     node.stream(Right::Write, &parts.dead_letters.stream_name)?;
     let Resources { streams, subscriptions, .. } = node.consuming(name)?;
     node.check_no_older_node()?;
-    if request.backoff_on_lost_worker() {
-        subscriptions::check_worker_settings(node)?;
-    }
     let window_secs = request.idempotency_window_secs;
     streams.check_window(window_secs, parts.jobs.backlog_duration_secs)?;
     if let Some(existing) = streams.by_name(name) {

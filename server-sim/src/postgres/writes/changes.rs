@@ -9,7 +9,8 @@ use crate::query::{Action, Settings};
 use crate::routing::call::Call;
 use crate::statement::{Described, Options, Prepared, Reply};
 use hstream_pgwire::{Error, Outcome, Page, Parameters, Result, code};
-use hstream_query::internal::{Holder, ParameterSet, Repetition, StateMemory, TypedParameters, Verb};
+use hstream_query::engine::{ParameterSet, Repetition, TypedParameters, Verb};
+use hstream_query::{Holder, StateMemory};
 use hstreamdb_proto::sql_value::pg_type::PgType;
 
 /// The limits of the sets that run together.

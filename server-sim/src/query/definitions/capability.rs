@@ -5,23 +5,21 @@ use super::zone_rules::zone_rules_feature;
 use crate::cluster::NodeId;
 use crate::store::StoreError;
 use bytes::Bytes;
-use hstream_query::engine::{Dialect, Engine};
-use hstream_query::internal::{FeatureNames, Release, feature};
+use hstream_query::engine::{Engine, FeatureNames};
 use serde::{Deserialize, Serialize};
 
 /// Key prefix of the nodes' SQL capabilities.
 pub(super) const NODES: &str = "query/node/";
-/// Options of statements. Nodes of release 0.9 look for these features before they use the options.
-const OPTION_FEATURES: [&str; 2] = ["the option ONLINE", "the option SKIP_ERRORS"];
-/// The value `WARN`, and a `REBUILD` that refuses no change which loses nothing.
-pub(in crate::query) const STATE_DEFAULT: &str = "STATE = WARN or the default STATE = REBUILD";
+/// Nodes of release 1.0 look for these features before they use the options.
+const OPTION_FEATURES: [&str; 3] =
+    ["the option ONLINE", "the option SKIP_ERRORS", "STATE = WARN or the default STATE = REBUILD"];
 
 /// The capabilities of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SqlCapability {
     /// The node's session. Entries of earlier sessions are ignored.
     pub session: u64,
-    /// Whether the node has a SQL engine.
+    /// Whether the node has a SQL engine. Only an embedded node of release 1.0 can lack one.
     pub sql: bool,
     /// The latest dialect whose statements and state the node can read.
     #[serde(default = "first_version")]
@@ -31,15 +29,12 @@ pub(crate) struct SqlCapability {
     pub free_bytes: Option<u64>,
 }
 
-/// Returns the features that a node has for queries. A node without an engine runs no query, so it restricts no
-/// statement.
-pub(crate) fn sql_features(engine: Option<&dyn Engine>) -> FeatureNames {
-    let mut features = engine.map_or_else(feature::supported, |engine| engine.planner().features());
+/// Returns the features that a node has for queries.
+pub(crate) fn sql_features(engine: &dyn Engine) -> FeatureNames {
+    let mut features = engine.features();
     features.extend(OPTION_FEATURES.map(str::to_owned));
-    features.insert(STATE_DEFAULT.to_owned());
     features.insert(zone_rules_feature());
-    let release = engine.map_or(Release::CURRENT, |engine| engine.planner().release());
-    features.extend(StoredRelease::of(release).map(StoredRelease::feature));
+    features.extend(StoredRelease::of(engine.release()).map(StoredRelease::feature));
     // The nodes of the preceding release look for its functions.
     features.insert(StoredRelease::PRECEDING.feature());
     features
@@ -51,13 +46,8 @@ fn first_version() -> u32 {
 
 impl SqlCapability {
     /// Returns the capabilities of this node.
-    pub fn of(engine: Option<&dyn Engine>, session: u64) -> SqlCapability {
-        SqlCapability {
-            session,
-            sql: engine.is_some(),
-            dialect: engine.map_or(Dialect::STANDARD, Engine::dialect).0,
-            free_bytes: None,
-        }
+    pub fn of(engine: &dyn Engine, session: u64) -> SqlCapability {
+        SqlCapability { session, sql: true, dialect: engine.dialect().0, free_bytes: None }
     }
 
     pub fn key(node: NodeId) -> String {

@@ -3,7 +3,7 @@
 use super::definition::Definition;
 use super::report::{GONE, Report};
 use crate::store::ShardId;
-use hstream_query::internal::CapturedInput;
+use hstream_query::engine::CapturedInput;
 use hstreamdb_proto::change::Position;
 use serde::{Deserialize, Serialize};
 

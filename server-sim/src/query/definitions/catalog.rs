@@ -8,7 +8,7 @@ use super::report::Report;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::{Candidate, Fitness};
 use crate::error::Result;
-use crate::store::{MetaMirror, Mirror, ShardId, StoreError, Versioned, now_ms};
+use crate::store::{MetaMirror, MirrorState, ShardId, StoreError, Versioned, now_ms};
 use crate::stream::{StreamId, StreamReaders};
 use crate::task::{DesiredState, TaskCatalog, TaskEntries};
 use async_trait::async_trait;
@@ -79,7 +79,7 @@ impl Deref for Catalog {
     }
 }
 
-impl Mirror for Catalog {
+impl MirrorState for Catalog {
     type Error = StoreError;
 
     /// Skips a definition that this release cannot read, so that the other queries still run.

@@ -4,7 +4,7 @@
 use super::definition::Definition;
 use crate::store::ShardId;
 use crate::stream::StreamId;
-use hstream_query::internal::feature;
+use hstream_query::engine::feature;
 use serde::{Deserialize, Serialize};
 
 /// Name prefix of the hidden streams of change logs.

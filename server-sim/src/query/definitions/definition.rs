@@ -10,8 +10,7 @@ use crate::store::{FIRST_LSN, Lsn, ShardId};
 use crate::stream::StreamId;
 use crate::task::{DesiredState, Intent, TaskDefinition, new_task, producer};
 use hstream_query::Engine;
-use hstream_query::engine::{Context, Options, Query, SqlError};
-use hstream_query::internal::{FeatureNames, IndexDefinition, Schema};
+use hstream_query::engine::{Context, FeatureNames, IndexDefinition, Options, Query, Schema, SqlError};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -24,7 +23,7 @@ const TASKS: &str = "query/task/";
 /// Prefix of the names of push queries. Clients cannot use such names.
 pub(crate) const PUSH_QUERIES: &str = ".push-";
 /// Name prefix that clients use for temporary queries and their streams.
-const TEMPORARY: &str = "cli_generated_";
+pub(in crate::query) const TEMPORARY: &str = "cli_generated_";
 
 /// A query as it is stored. Only its owner writes it. [`versions`](super::versions) interprets its version fields.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -143,8 +142,8 @@ pub struct Definition {
 #[derive(Debug, Default)]
 pub(crate) struct CachedSchema(
     pub OnceLock<Option<Arc<Schema>>>,
-    pub OnceLock<Option<Arc<hstream_query::internal::Relation>>>,
-    pub OnceLock<hstream_query::internal::ViewTraits>,
+    pub OnceLock<Option<Arc<hstream_query::engine::Relation>>>,
+    pub OnceLock<hstream_query::engine::ViewTraits>,
 );
 
 impl Clone for CachedSchema {

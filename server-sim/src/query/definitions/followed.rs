@@ -7,8 +7,8 @@ use super::definition::{Definition, Source};
 use super::inputs::{Input, ViewCopy, flatten};
 use crate::store::{Lsn, ShardId};
 use crate::stream::StreamId;
-use hstream_query::internal::FeatureNames;
-use hstream_query::internal::feature::TABLE_LOG;
+use hstream_query::engine::FeatureNames;
+use hstream_query::engine::feature::TABLE_LOG;
 use serde::{Deserialize, Serialize};
 
 /// One use of a table's log.

@@ -1,12 +1,12 @@
 //! The stored meaning of the names after `FROM` and `JOIN`: streams, tables, and views of which the query keeps its own
 //! copy.
 
-use super::action::{Action, QueryCreation};
 use super::followed::{LogInput, follows_tables, initial_source, logs};
 use super::versions::fields::{SecondPlan, check_engine};
 use crate::store::{Lsn, ShardId};
-use hstream_query::engine::{Context, Options, Query, Source, SqlError};
-use hstream_query::internal::{Cause, FeatureNames, Schema};
+use hstream_query::engine::{
+    Action, Cause, Context, FeatureNames, Options, Query, QueryCreation, Schema, Source, SqlError,
+};
 use hstream_query::{Engine, Positions};
 use hstreamdb_proto::parse::sql::code;
 use serde::{Deserialize, Serialize};
@@ -249,11 +249,9 @@ pub(crate) fn parse_stored(
     context: &Context,
 ) -> Result<(Query, Options), SqlError> {
     check_engine(engine, context)?;
-    match Action::of(engine.parse(sql, context)?) {
-        Ok(
-            Action::CreateQuery(QueryCreation { query, options, .. })
-            | Action::Select { query, options, emits: true },
-        ) => Ok((query, options)),
+    match engine.parse(sql, context)? {
+        Action::CreateQuery(QueryCreation { query, options, .. })
+        | Action::Select { query, options, emits: true } => Ok((query, options)),
         _ => Err(Cause::State.error("the stored statement is not a query")),
     }
 }

@@ -1,6 +1,5 @@
 //! The stored form of queries: definitions, status reports and their catalog.
 
-pub(super) mod action;
 pub(super) mod capability;
 pub(super) mod captured;
 pub(super) mod cascade;

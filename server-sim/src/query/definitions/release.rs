@@ -1,7 +1,7 @@
 //! The stored form of the release that a node runs, or that a query needs.
 
 use crate::cluster::releases::PRECEDING;
-use hstream_query::internal::Release;
+use hstream_query::engine::Release;
 use serde::{Deserialize, Serialize};
 
 /// The major and the minor version.

@@ -1,7 +1,7 @@
 //! The parts of a status report that describe a lack of memory.
 
 use crate::stream::StreamId;
-use hstream_query::internal::{Fullness, TableLimit};
+use hstream_query::{Fullness, TableLimit};
 use hstream_store::memory;
 use serde::{Deserialize, Serialize};
 
@@ -74,7 +74,7 @@ impl Full {
 pub struct Shortage {
     /// The memory that a node must have left for it.
     pub needed_bytes: u64,
-    /// Whether it resumes by itself.
+    /// Whether it resumes by itself. A node of 1.0 can store `false`.
     pub resumes: bool,
     /// The time of the stop, in milliseconds since the Unix epoch.
     at_ms: u64,
@@ -104,7 +104,7 @@ impl Shortage {
         let insufficient = room.clamp(cost, bound);
         Shortage {
             needed_bytes: insufficient + insufficient / 16 + SPARE_BYTES,
-            resumes: false,
+            resumes: true,
             at_ms: now_ms,
             limit_bytes: memory::limit().bytes,
         }
@@ -114,14 +114,6 @@ impl Shortage {
     /// can be too high.
     pub(in crate::query) fn had_lower_limit(self) -> bool {
         self.limit_bytes < memory::limit().bytes
-    }
-
-    pub(in crate::query) fn outlook(self) -> &'static str {
-        if self.resumes {
-            "the query resumes when a node has room"
-        } else {
-            "then run RESUME QUERY, which a server with --auto-resume-queries does by itself"
-        }
     }
 
     pub(in crate::query) fn is_due(self, now_ms: u64) -> bool {

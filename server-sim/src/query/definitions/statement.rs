@@ -1,13 +1,13 @@
 //! Statements that create a query.
 
-use super::action::QueryCreation;
 use super::definition::Definition;
 use super::inputs::is_same_select;
 use crate::error::{Class, Code, ServerError};
 use crate::stream::StreamId;
 use hstream_query::Engine;
-use hstream_query::engine::{Context, Options, Query, SqlError};
-use hstream_query::internal::{Cause, ServerOptions};
+use hstream_query::engine::{
+    Cause, Context, Options, Query, QueryCreation, QueryTarget, ServerOptions, SqlError,
+};
 use hstreamdb_proto::sql_error::{Diagnosis, Fault, SqlState};
 use std::time::Duration;
 
@@ -41,17 +41,6 @@ pub(crate) struct NewStatement {
     /// The prefix that the names have here, and lack in the text.
     pub namespace: String,
     or_replace: bool,
-}
-
-/// The kind of output of a query.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum QueryTarget {
-    /// An existing stream.
-    Stream,
-    /// A stream that is created for the query.
-    NewStream,
-    /// A view.
-    View,
 }
 
 /// Converts an error of the engine for the client. It gets the class of its cause.

@@ -4,8 +4,8 @@ use super::definition::Definition;
 use super::inputs::Input;
 use super::statement::invalid_sql;
 use crate::error::Result;
-use hstream_query::internal::STOPPED;
-use hstream_query::internal::{Cause, feature, quoted_name};
+use hstream_query::STOPPED;
+use hstream_query::engine::{Cause, feature, quoted_name};
 use hstreamdb_proto::sql_error::Fault;
 
 /// The advice for a read that a failed row has ended.

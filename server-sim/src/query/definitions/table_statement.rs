@@ -1,6 +1,6 @@
 //! Recognises the statements that change a table by their first words.
 
-use hstream_query::internal::Verb;
+use hstream_query::engine::Verb;
 use hstreamdb_proto::parse::sql::{code, relation_name};
 
 /// A statement that the parser understands only if it knows the table.

@@ -6,7 +6,7 @@
 use super::definition::Definition;
 use super::inputs::parse_stored;
 use hstream_query::Engine;
-use hstream_query::internal::{Effect, TypedParameters, Warning, Zone};
+use hstream_query::engine::{Effect, TypedParameters, Warning, Zone};
 
 /// Offsets that stand for all zones, in seconds. Only in the second do the hours begin at other instants than in UTC.
 const OFFSETS: [i32; 2] = [3600, 900];

@@ -3,7 +3,7 @@
 use super::definition::Definition;
 use crate::cluster::ownership::Ownership;
 use hstream_query::Engine;
-use hstream_query::internal::{Warning, Zone, quoted_name};
+use hstream_query::engine::{Warning, Zone, quoted_name};
 
 /// The feature of each node that has the same time zone rules as this one.
 pub(super) fn zone_rules_feature() -> String {
@@ -24,32 +24,31 @@ impl Definition {
     }
 
     /// Returns a zone of the statement that has changed since the state began.
-    pub(in crate::query) fn outdated_zone(&self, engine: Option<&dyn Engine>) -> Option<&'static str> {
+    pub(in crate::query) fn outdated_zone(&self, engine: &dyn Engine) -> Option<&'static str> {
         let zone = self.zone_changed_since(self.zone_rules.as_deref())?;
         self.keeps_computed_values(engine).then_some(zone)
     }
 
     /// Whether values from earlier records can meet those from later ones, as in a group, a window or a join.
-    fn keeps_computed_values(&self, engine: Option<&dyn Engine>) -> bool {
+    fn keeps_computed_values(&self, engine: &dyn Engine) -> bool {
         if self.is_table {
             return false;
         }
         if self.is_view {
             return true;
         }
-        let Some(engine) = engine else { return false };
         let Ok((query, _)) = self.parse(engine) else { return false };
         query.is_grouped
             || self.plan_context(engine).is_ok_and(|context| engine.is_pipeline(&query, &context))
     }
 
     /// Returns the warnings about the time zone in which the query computes.
-    pub(in crate::query) fn zone_warnings(&self, engine: Option<&dyn Engine>) -> Vec<Warning> {
+    pub(in crate::query) fn zone_warnings(&self, engine: &dyn Engine) -> Vec<Warning> {
         self.outdated_zone_warning(engine).into_iter().chain(self.utc_warning()).collect()
     }
 
     /// Returns the warning for an [outdated zone](Definition::outdated_zone).
-    fn outdated_zone_warning(&self, engine: Option<&dyn Engine>) -> Option<Warning> {
+    fn outdated_zone_warning(&self, engine: &dyn Engine) -> Option<Warning> {
         let zone = self.outdated_zone(engine)?;
         let remedy = if self.is_view {
             format!("REFRESH VIEW {} WITH (STATE = REBUILD, CASCADE = TRUE)", quoted_name(&self.result.name))

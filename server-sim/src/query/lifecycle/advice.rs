@@ -3,13 +3,11 @@
 
 use crate::auth::{Principal, Right};
 use crate::error::{Code, Result, ServerError};
-use crate::query::definitions::action::QueryCreation;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Input;
 use crate::query::running::manager::Queries;
 use crate::store::FIRST_LSN;
-use hstream_query::engine::Context;
-use hstream_query::internal::quoted_name;
+use hstream_query::engine::{Context, QueryCreation, quoted_name};
 use std::collections::BTreeSet;
 
 fn shared_name(name: &str) -> String {
@@ -46,9 +44,8 @@ impl Queries {
 
     /// Whether the statement has `START = LATEST`.
     fn chose_latest(&self, query: &Definition) -> bool {
-        let outline =
-            self.context.engine().ok().and_then(|engine| engine.internals().outline(&query.sql).ok());
-        outline.is_some_and(|outline| outline.has_start && !outline.words.has("EARLIEST"))
+        let outline = self.context.engine().outline(&query.sql);
+        outline.is_ok_and(|outline| outline.has_start && !outline.words.has("EARLIEST"))
     }
 
     /// Returns the warning for a new query that writes to a stream, and starts after stored records.
@@ -104,7 +101,7 @@ impl Queries {
     /// Returns the warning for `CREATE TABLE … AS` over a table, which makes a copy in other databases.
     fn view_instead_of_copy(&self, query: &Definition) -> Option<String> {
         query.all_copies().find(|copy| query.is_view && copy.is_table)?;
-        let outline = self.context.engine().ok()?.internals().outline(&query.sql).ok()?;
+        let outline = self.context.engine().outline(&query.sql).ok()?;
         outline.names_table.then(|| {
             format!(
                 "{} is a view, not a copy: it follows every change of its tables, including DELETE and TRUNCATE; to copy the rows, \
@@ -150,7 +147,7 @@ impl Queries {
         QueryCreation { name, query, .. }: &QueryCreation,
         context: &Context,
     ) -> Option<String> {
-        let wanted = self.context.engine().ok()?.internals().table(query, context)?.schema;
+        let wanted = self.context.engine().table(query, context)?.schema;
         let existing = self.context.catalog.read().view(name).cloned()?;
         existing.check_see(caller).ok()?;
         if !existing.is_table {

@@ -64,7 +64,6 @@ impl Queries {
     /// # Errors
     /// As [`Queries::resume`].
     pub async fn resume_skipping(&self, id: &str, before_ms: u64) -> Result<()> {
-        self.context.engine()?;
         self.manager.find(id).await?;
         let query = self.manager.entry(id);
         let _turn = query.turn.lock().await;

@@ -7,7 +7,7 @@ use crate::query::definitions::report::GONE;
 use crate::query::definitions::statement::{NewStatement, refused};
 use crate::query::running::manager::Queries;
 use hstream_query::Engine;
-use hstream_query::internal::{Replacement, StatePolicy};
+use hstream_query::engine::{Replacement, StatePolicy};
 
 const GROUPS_DISCARDED: &str = "the new statement groups rows differently, so the query has discarded its groups and counts only new records";
 const GROUPS_KEPT: &str = "the source no longer has all records that the view has counted, so the view keeps its groups \
@@ -108,15 +108,14 @@ impl Queries {
         after: &Definition,
         new: &NewStatement,
     ) -> Result<Continuation> {
-        let engine = &**self.context.engine()?;
+        let engine = self.context.engine();
         let (old_inputs, new_inputs) = (before.inputs(), after.inputs());
         let has_same_views = have_same_views(engine, &old_inputs, &new_inputs);
         let (select, context) = self.stored(after)?;
         let stored = before.parse(engine).and_then(|old| Ok((old, before.plan_context(engine)?))).ok();
         let old = stored.as_ref().map(|((query, _), context)| (query, context));
         let compared = old.filter(|_| context.rules().compares_replacements);
-        let changes =
-            compared.map(|old| engine.internals().replacement(old, (&select, &context))).unwrap_or_default();
+        let changes = compared.map(|old| engine.replacement(old, (&select, &context))).unwrap_or_default();
         let repeats = has_same_views && new.repeats(engine, before);
         // Such a view is computed from the current rows of its tables, so a rebuild loses nothing.
         let is_complete = after.is_view

@@ -11,9 +11,7 @@ use crate::cluster::ownership::Claim;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::{Definition, Target};
 use crate::query::definitions::inputs::ViewCopy;
-use crate::query::definitions::statement::{
-    NewQuery, NewStatement, QueryTarget, made_as, name_taken, refused,
-};
+use crate::query::definitions::statement::{NewQuery, NewStatement, made_as, name_taken, refused};
 use crate::query::planning::resolving::Resolved;
 use crate::query::planning::view_copies::check_view_cycle;
 use crate::query::running::context::QueryContext;
@@ -24,8 +22,7 @@ use crate::store::{ShardSpec, now_ms};
 use crate::stream::Streams;
 use crate::stream::{NewStream, StreamId, check_name, check_shard_count};
 use crate::task::Status;
-use hstream_query::engine::Options;
-use hstream_query::internal::Schema;
+use hstream_query::engine::{Options, QueryTarget, Schema};
 use std::sync::Arc;
 
 impl Queries {
@@ -36,7 +33,6 @@ impl Queries {
     /// [`Class::QueryExists`], [`Class::InvalidQuerySql`], [`Class::WrongExecutionPlan`],
     /// [`Class::StreamNotFound`], [`Class::StreamExists`], [`Class::PermissionDenied`]; store errors.
     pub async fn create(&self, caller: &Principal, new: NewQuery) -> Result<QueryDetails> {
-        self.context.engine()?;
         let query = self.manager.entry(&new.id);
         let created = {
             let _turn = query.turn.lock().await;

@@ -3,13 +3,12 @@
 use super::replacing::Bound;
 use crate::auth::Principal;
 use crate::error::Result;
-use crate::query::definitions::action::Action;
 use crate::query::definitions::catalog::Planned;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::NewStatement;
 use crate::query::planning::parsed::Parsed;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::StatePolicy;
+use hstream_query::engine::{Action, StatePolicy};
 use std::sync::Arc;
 
 /// The definitions that a statement would have stored so far. Each method fails as the real step would.
@@ -46,8 +45,9 @@ impl<'a> DryRun<'a> {
 
     /// Whether a view would get a definition that its readers notice.
     pub fn changes(&self, view: &Definition) -> bool {
-        let planned = self.planned.get(&view.result.name).zip(self.queries.context.engine.as_deref());
-        planned.is_some_and(|(after, engine)| !after.to_copy().is_same(&view.to_copy(), engine))
+        let engine = self.queries.context.engine();
+        let planned = self.planned.get(&view.result.name);
+        planned.is_some_and(|after| !after.to_copy().is_same(&view.to_copy(), engine))
     }
 
     pub fn outdates(&self, reader: &Definition) -> bool {

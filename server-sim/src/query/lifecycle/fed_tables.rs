@@ -3,7 +3,7 @@
 use crate::auth::Principal;
 use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::SchemaColumn;
+use hstream_query::engine::SchemaColumn;
 use hstreamdb_proto::sql_value::Type;
 use hstreamdb_proto::sql_value::declared::ColumnType;
 use std::sync::Arc;
@@ -92,7 +92,7 @@ impl Queries {
     fn key_warning(&self, query: &Definition, table: &Definition) -> Option<String> {
         let (select, context) = self.stored(query).ok()?;
         let info = self.context.table_info(&table.sql)?;
-        let changes = self.context.engine.as_deref()?.internals().withdrawal(&select, &context)?;
+        let changes = self.context.engine().withdrawal(&select, &context)?;
         // Such a table applies no deletions at all.
         if table.own_stream().is_none() && info.change_column.as_ref() != Some(&changes.column) {
             return None;

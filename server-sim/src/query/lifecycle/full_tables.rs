@@ -4,7 +4,7 @@ use crate::error::{Code, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::{ColumnSet, MAKE_SPACE, check_space};
+use hstream_query::engine::{ColumnSet, MAKE_SPACE, check_space};
 use hstream_store::condition::Priority;
 
 /// The room for the first steps of a new state, however small the old one is.

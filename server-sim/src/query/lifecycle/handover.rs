@@ -5,8 +5,8 @@ use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::refused;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::{FeatureNames, OldResults, StatePolicy, Withdrawal, feature};
-use hstream_query::{Failure, QueryStats};
+use hstream_query::engine::{FeatureNames, StatePolicy, Withdrawal, feature};
+use hstream_query::{Failure, OldResults, QueryStats};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -27,7 +27,7 @@ impl Queries {
                 return None;
             }
             let (select, context) = self.stored(query).ok()?;
-            self.context.engine.as_deref()?.internals().withdrawal(&select, &context)
+            self.context.engine().withdrawal(&select, &context)
         };
         Some((plan(before)?, plan(after)?)).filter(|(old, new)| old.column == new.column)
     }

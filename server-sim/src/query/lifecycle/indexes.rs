@@ -5,7 +5,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::{Cause, CreateIndex, IndexColumn, IndexDefinition};
+use hstream_query::engine::{Cause, CreateIndex, IndexColumn, IndexDefinition};
 use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 use std::time::Duration;

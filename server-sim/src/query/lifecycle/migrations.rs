@@ -11,7 +11,7 @@ use crate::query::running::manager::Queries;
 use crate::store::now_ms;
 use crate::task::DesiredState;
 use futures::StreamExt as _;
-use hstream_query::internal::Published;
+use hstream_query::Published;
 use hstream_records::commit_log::Link;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};

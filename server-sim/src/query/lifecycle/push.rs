@@ -17,7 +17,7 @@ use crate::reader::ShardRange;
 use crate::store::{Expect, Lsn, ShardId};
 use crate::task::DesiredState;
 use bytes::Bytes;
-use hstream_query::internal::Warning;
+use hstream_query::engine::Warning;
 use sha2::{Digest as _, Sha256};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -72,7 +72,6 @@ impl Queries {
         PushId(id): &PushId,
         statement: Result<NewStatement>,
     ) -> Result<()> {
-        self.context.engine()?;
         match self.manager.find(id).await {
             Err(error) if error.class() == Some(Class::QueryNotFound) => {}
             found => return found.map(drop),

@@ -3,7 +3,6 @@
 use super::dependents::Dependency;
 use crate::auth::Principal;
 use crate::error::{Code, Result, ServerError};
-use crate::query::definitions::action::Action;
 use crate::query::definitions::catalog::Planned;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::ViewCopy;
@@ -12,7 +11,7 @@ use crate::query::planning::parsed::SqlText;
 use crate::query::planning::settings::Settings;
 use crate::query::running::manager::Queries;
 use crate::task::DesiredState;
-use hstream_query::internal::{ServerOptions, StatePolicy};
+use hstream_query::engine::{Action, ServerOptions, StatePolicy};
 use std::sync::Arc;
 
 impl Definition {
@@ -79,9 +78,9 @@ impl Queries {
         planned: &Planned,
     ) -> Result<NewStatement> {
         let context = query.context();
-        let command =
-            self.context.engine()?.parse(&query.sql, &context).map_err(|error| self.sql_error(&error))?;
-        let namespace = match Action::of(command)? {
+        let action =
+            self.context.engine().parse(&query.sql, &context).map_err(|error| self.sql_error(&error))?;
+        let namespace = match action {
             Action::CreateQuery(written) => query.result.name.strip_suffix(&written.name),
             _ => None,
         };
@@ -125,7 +124,7 @@ impl Queries {
 
     /// Like [`Queries::is_outdated`], once some views and tables have other definitions.
     pub(super) fn is_outdated_by(&self, query: &Definition, planned: &Planned) -> bool {
-        let Ok(engine) = self.context.engine() else { return false };
+        let engine = self.context.engine();
         let differs = |copy: &ViewCopy| {
             let stored = || self.context.catalog.read().view(&copy.name).cloned();
             match planned.get(&copy.name).cloned().or_else(stored) {
@@ -133,7 +132,7 @@ impl Queries {
                 Some(now) if now.is_table && now.sql != copy.sql => {
                     !self.context.is_unaffected(query, copy, &now)
                 }
-                now => now.is_none_or(|now| !now.to_copy().is_same(copy, &**engine)),
+                now => now.is_none_or(|now| !now.to_copy().is_same(copy, engine)),
             }
         };
         query.copies().any(differs)

@@ -14,13 +14,14 @@ use crate::query::definitions::definition::{Definition, Source};
 use crate::query::definitions::inputs::{Input, ViewCopy};
 use crate::query::definitions::statement::NewStatement;
 use crate::query::planning::resolving::Resolved;
+use crate::query::planning::view_copies::check_view_cycle;
 use crate::query::running::handle::QueryHandle;
 use crate::query::running::manager::{FLUSH_TIMEOUT, Queries};
 use crate::query::running::run_loop::flush_results;
 use crate::store::{FIRST_LSN, now_ms};
 use crate::task::{DesiredState, TaskHandle as _, checkpoint, new_task};
 use hstream_query::ViewState;
-use hstream_query::internal::StatePolicy;
+use hstream_query::engine::StatePolicy;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::timeout;
@@ -62,6 +63,8 @@ impl Queries {
             return Ok((bound, continuation));
         }
         let mut bound = self.bind_replacement(caller, before, statement, planned, &[]).await?;
+        // No value of `STATE` would help, so this error comes first.
+        check_view_cycle(&bound.after)?;
         let continuation = self.decide_on_state(before, &mut bound.after, statement).await?;
         Ok((bound, continuation))
     }
@@ -87,7 +90,7 @@ impl Queries {
 
     fn is_unchanged(&self, before: &Definition, statement: &NewStatement) -> Result<bool> {
         let discards = statement.server_options.state == Some(StatePolicy::Discard);
-        Ok(!discards && statement.repeats(&**self.context.engine()?, before))
+        Ok(!discards && statement.repeats(self.context.engine(), before))
     }
 
     /// Resolves and plans the new statement, with the earlier columns of `kept_tables`. It changes nothing.
@@ -143,11 +146,11 @@ impl Queries {
         if !matches!(continuation, Continuation::Resume { .. }) || after.needs_protected_journal() {
             self.check_state_fits(before)?;
         }
-        let is_outdated = before.outdated_zone(self.context.engine.as_deref()).is_some();
+        let is_outdated = before.outdated_zone(self.context.engine()).is_some();
         if !matches!(continuation, Continuation::Resume { .. }) || !is_outdated {
             after.note_zone_rules(&self.context.ownership);
         }
-        after.note_move_to_utc(before, statement.is_refresh, &**self.context.engine()?);
+        after.note_move_to_utc(before, statement.is_refresh, self.context.engine());
         match continuation {
             Continuation::Resume { .. } => {}
             Continuation::Reset { .. } => after.generation = before.generation.wrapping_add(1),

@@ -5,7 +5,7 @@ use crate::error::Result;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::{NewStatement, refused};
 use crate::query::running::manager::Queries;
-use hstream_query::internal::StatePolicy;
+use hstream_query::engine::StatePolicy;
 
 const WOULD_REPEAT: &str = "a rebuild would write its results a second time";
 const REBUILD_NEEDS: &str = "a rebuild needs the same streams with all counted records, no dead-letter stream, and \
@@ -35,7 +35,7 @@ impl Queries {
         let resets_without_loss = after.is_view && before.names_no_stream() && after.names_no_stream();
         let obstacle = if after.is_view { REBUILD_NEEDS } else { WOULD_REPEAT };
         let keeps_earlier_zone_rules = matches!(chosen, Continuation::Resume { notice: None })
-            && before.outdated_zone(self.context.engine.as_deref()).is_some();
+            && before.outdated_zone(self.context.engine()).is_some();
         if policy == Some(StatePolicy::Rebuild)
             && keeps_earlier_zone_rules
             && self.may_rebuild_unchanged(before, new)

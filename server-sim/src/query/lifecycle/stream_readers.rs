@@ -3,8 +3,7 @@
 use crate::error::Result;
 use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::Context;
-use hstream_query::internal::{Schema, SchemaColumn, SchemaKind};
+use hstream_query::engine::{Context, Schema, SchemaColumn, SchemaKind};
 use std::sync::Arc;
 
 /// A query that would fail for records that fit the new declaration, or that uses a dropped column.
@@ -24,11 +23,11 @@ impl Queries {
         new: Option<&Schema>,
     ) -> Result<Vec<AffectedReader>> {
         let Some(stream) = self.context.streams.by_name(name) else { return Ok(Vec::new()) };
-        let engine = self.context.engine()?;
+        let engine = self.context.engine();
         // Returns a column that affects a statement, and whether the statement may use it.
         let conflict = |sql: &str, context: Context| {
             let known = context.schemas.get(name).filter(|known| known.kind == SchemaKind::Stream)?;
-            let words = engine.internals().words(sql);
+            let words = engine.words(sql);
             let conflicts = known.columns.iter().filter_map(|column| {
                 let is_used = words.reads_all_columns || words.has(&column.name);
                 let now = counterpart(new, column);

@@ -170,9 +170,6 @@ impl Tasks for Queries {
     }
 
     fn to_do(&self) -> Vec<String> {
-        if self.context.engine.is_none() {
-            return Vec::new();
-        }
         self.admit(self.manager.definitions().into_iter().filter(|one| self.is_to_do(one)).collect())
     }
 

@@ -107,7 +107,7 @@ impl Queries {
         if outdated.is_empty() {
             return Ok(());
         }
-        let engine = self.context.engine()?;
+        let engine = self.context.engine();
         let mut by_statement: BTreeMap<&str, Vec<&Arc<Definition>>> = BTreeMap::new();
         for reader in &outdated {
             for copy in reader.all_copies().filter(|copy| is_of(copy, name) && is_outdated(copy)) {
@@ -119,7 +119,7 @@ impl Queries {
         let mut lacking = BTreeSet::new();
         for (statement, readers) in by_statement {
             let Some(old) = self.context.table_info(statement).map(|copy| copy.schema) else { continue };
-            if changes.iter().any(|change| engine.internals().check_record(&old, &change.record).is_err()) {
+            if changes.iter().any(|change| engine.check_record(&old, &change.record).is_err()) {
                 failing.extend(readers.into_iter().map(|reader| (reader.id.as_str(), reader.clone())));
                 let names =
                     current.iter().flat_map(|schema| &schema.columns).map(|column| column.name.as_str());

@@ -2,7 +2,7 @@
 
 use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::{feature, quoted_name};
+use hstream_query::engine::{feature, quoted_name};
 use std::sync::Arc;
 
 /// The keywords with which a query over streams can withdraw a result.
@@ -19,10 +19,11 @@ impl Queries {
 
     /// Returns the warning for a new query that fills a table.
     pub(super) fn filling_warning(&self, query: &Definition) -> Option<String> {
-        let engine = self.context.filled_table(query).and(self.context.engine.as_deref())?;
+        self.context.filled_table(query)?;
+        let engine = self.context.engine();
         let name = &query.result.name;
         let inputs = query.inputs();
-        let words = engine.internals().words(&query.sql);
+        let words = engine.words(&query.sql);
         let has_no_stream = inputs.iter().all(|input| input.as_view().is_some());
         let skipped = self.skipping_streams(&inputs);
         let has_deletions = self.context.change_column(query).is_some();

@@ -7,7 +7,6 @@
 use crate::auth::{Principal, Right};
 use crate::cluster::ownership::Claim;
 use crate::error::{Class, Code, Result, ServerError};
-use crate::query::definitions::action::{Action, TableChange};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::{NewStatement, made_as, name_taken, refused};
 use crate::query::planning::parsed::SqlText;
@@ -17,7 +16,7 @@ use crate::query::running::handle::QueryHandle;
 use crate::query::running::manager::{Queries, STOP_GRACE};
 use crate::stream::{NewStream, Stream, check_name, check_shard_count};
 use crate::task::{DesiredState, TaskHandle as _};
-use hstream_query::internal::{SchemaKind, TableInfo, quoted_name};
+use hstream_query::engine::{Action, SchemaKind, TableChange, TableInfo, quoted_name};
 use std::sync::Arc;
 
 /// Memory for the read that waits for a table to catch up. It returns no rows.
@@ -26,7 +25,7 @@ const PROBE_BYTES: usize = 1 << 20;
 impl Queries {
     /// Returns the table that a statement creates, if it creates one.
     pub(super) fn table_of(&self, read: &NewStatement) -> Option<TableInfo> {
-        self.context.engine().ok()?.internals().table(&read.query, &read.context)
+        self.context.engine().table(&read.query, &read.context)
     }
 
     /// Checks the name of a new table, and gives it its own stream. Returns whether this call has created that stream.

@@ -50,7 +50,7 @@ impl Queries {
     }
 
     pub(super) fn key_in_feed(&self, definition: &Definition) -> Result<Option<Vec<String>>> {
-        let engine = &**self.context.engine()?;
+        let engine = self.context.engine();
         let key = definition
             .parse(engine)
             .and_then(|(query, _)| engine.key_columns(&query, &definition.plan_context(engine)?))

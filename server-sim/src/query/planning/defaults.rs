@@ -7,12 +7,10 @@ use super::parsed::{Parsed, SqlText};
 use super::rendering::{Defaults, rendered};
 use crate::auth::Principal;
 use crate::error::Result;
-use crate::query::definitions::action::Action;
-use crate::query::definitions::definition::Definition;
-use crate::query::definitions::statement::{NewStatement, QueryTarget};
+use crate::query::definitions::definition::{Definition, TEMPORARY};
+use crate::query::definitions::statement::NewStatement;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::Query;
-use hstream_query::internal::ServerOptions;
+use hstream_query::engine::{Action, Query, QueryTarget, ServerOptions};
 use std::sync::Arc;
 
 impl Queries {
@@ -58,7 +56,12 @@ impl Queries {
             return None;
         }
         let new = parsed.statement_of(creation.clone());
-        if self.context.engine().ok()?.internals().table(&new.query, &new.context).is_some() {
+        if self.context.engine().table(&new.query, &new.context).is_some() {
+            return None;
+        }
+        // Upstream's shell shows the live rows of `SELECT … EMIT CHANGES` with such a stream.
+        let name = new.result.strip_prefix(&parsed.namespace).unwrap_or(&new.result);
+        if new.into == QueryTarget::NewStream && name.starts_with(TEMPORARY) {
             return None;
         }
         let keeps_start = settings.from_earliest && outline.replaces && !outline.has_start;

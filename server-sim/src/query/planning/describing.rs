@@ -4,10 +4,9 @@ use super::parsed::Parsed;
 use super::stalling::without_stalling;
 use crate::auth::{Principal, Right};
 use crate::error::{Class, Result, ServerError};
-use crate::query::definitions::action::Action;
 use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::{Description, ViewQueries};
+use hstream_query::engine::{Action, Description, ViewQueries};
 use std::sync::Arc;
 
 impl Queries {
@@ -63,8 +62,8 @@ impl Queries {
             }
             _ => {}
         }
-        let engine = self.context.engine()?;
-        without_stalling(text, context, || engine.internals().describe(text, context, &untyped))
+        let engine = self.context.engine();
+        without_stalling(text, context, || engine.describe(text, context, &untyped))
             .map_err(|error| self.sql_error(&error))
     }
 

@@ -14,13 +14,13 @@ use super::schemas::KnownNames;
 use super::settings::Settings;
 use super::stalling::without_stalling;
 use crate::error::{Class, Result, ServerError};
-use crate::query::definitions::action::Action;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::{NewStatement, invalid_sql};
 use crate::query::definitions::versions::fields::DefaultDialect;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::{Context, Dialect, Engine, Query, SqlError};
-use hstream_query::internal::{Cause, Outline, ServerOptions};
+use hstream_query::engine::{
+    Action, Cause, Context, Dialect, Engine, Outline, Query, ServerOptions, SqlError,
+};
 use hstreamdb_proto::parse::sql::RowChange;
 use std::sync::Arc;
 
@@ -38,18 +38,18 @@ pub(super) fn with_dialect_of(outline: &Outline, text: &str) -> String {
 impl Queries {
     /// Returns the dialect that this node's configuration gives to statements.
     pub fn default_dialect(&self) -> DefaultDialect {
-        let engine = self.context.engine.as_ref()?;
+        let engine = self.context.engine();
         Some(engine.default_dialect()).filter(|default| *default < engine.dialect())
     }
 
-    /// Returns the settings of a statement that a client sends to this node.
+    /// Returns the settings of a statement that this node has written itself.
     pub(crate) fn settings(&self) -> Settings {
         Settings::new(self.default_dialect())
     }
 
     /// Returns the latest dialect of this node.
     fn dialect(&self) -> Dialect {
-        self.context.engine.as_ref().map_or(Dialect::STANDARD, |engine| engine.dialect())
+        self.context.engine().dialect()
     }
 
     /// Returns the suffix with which a statement gets the dialect of a context on this node. It is empty for the
@@ -61,7 +61,7 @@ impl Queries {
 
     /// Refuses to replace a query whose state this node cannot read, or to move a query to an earlier dialect.
     pub(in crate::query) fn check_replaceable(&self, query: &Definition, new: &Context) -> Result<()> {
-        query.check_engine(&**self.context.engine()?).map_err(|error| invalid_sql(&error))?;
+        query.check_engine(self.context.engine()).map_err(|error| invalid_sql(&error))?;
         let id = &query.id;
         let from = query.dialect_number();
         let to = new.dialect.0;
@@ -90,7 +90,7 @@ impl Queries {
         outline: &Arc<Outline>,
         known: &KnownNames,
     ) -> Result<Parsed> {
-        let engine = self.context.engine()?;
+        let engine = self.context.engine();
         let latest = self.dialect();
         let settings = sql.settings;
         if let Some(dialect) = outline.dialect.filter(|dialect| *dialect > latest) {
@@ -115,8 +115,7 @@ impl Queries {
         if is_strict && wanted == Some(Dialect::FIRST) {
             return Err(self.sql_error(&Cause::Version.error("SQL dialect 1 has no strict mode")));
         }
-        let mut context =
-            new_context(&**engine, wanted.map_or(latest, |wanted| wanted.min(latest)), sql, known);
+        let mut context = new_context(engine, wanted.map_or(latest, |wanted| wanted.min(latest)), sql, known);
         context.chose_first_dialect = wanted == Some(Dialect::FIRST);
         (context.is_strict, context.waits) =
             (is_strict, is_strict || settings.session.row_counts || options.wait == Some(true));
@@ -130,7 +129,7 @@ impl Queries {
         context.session_rules.keyless_tables &= outline.options == ServerOptions::default();
         // A definition must have the same spaces whether or not it is forwarded, because `OR REPLACE` compares texts.
         let forwarded = (outline.stores_query && options != outline.options)
-            .then(|| engine.internals().outline(&rendered(sql.text, outline.options, options)).ok())
+            .then(|| engine.outline(&rendered(sql.text, outline.options, options)).ok())
             .flatten();
         let stored = forwarded.as_ref().filter(|forwarded| forwarded.options == options).unwrap_or(outline);
         let text = Arc::<str>::from(sql.text);
@@ -152,27 +151,27 @@ impl Queries {
 
     /// Parses a statement in the dialect that it has got, or in the one that the table above prefers.
     pub(super) fn parse_in_dialect(&self, parsed: Parsed, known: &KnownNames) -> Result<(Action, Parsed)> {
-        let engine = self.context.engine()?;
+        let engine = self.context.engine();
         let text = &*parsed.plain_text;
         let chosen = parsed.context.dialect;
         if parsed.text.trim().is_empty() {
             return Err(ServerError::new(Class::InvalidQuerySql, "the statement is empty"));
         }
-        let context = |dialect| new_context(&**engine, dialect, parsed.request(), known);
-        let parse_in = |context: &Context| Action::of(engine.parse(text, context).ok()?).ok();
+        let context = |dialect| new_context(engine, dialect, parsed.request(), known);
+        let parse_in = |context: &Context| engine.parse(text, context).ok();
         let is_free = parsed.outline.dialect.is_none() && !parsed.context.is_strict;
         if is_free && parsed.outline.replaces {
             for dialect in (Dialect::FIRST.0..=engine.dialect().0).map(Dialect).filter(|one| *one != chosen) {
                 let context = context(dialect);
                 let Some(Action::CreateQuery(creation)) = parse_in(&context) else { continue };
                 let new = NewStatement::of(creation.clone(), text, &context, &parsed.namespace);
-                if self.replaced(&new).is_some_and(|stored| new.repeats(&**engine, &stored)) {
+                if self.replaced(&new).is_some_and(|stored| new.repeats(engine, &stored)) {
                     return Ok((Action::CreateQuery(creation), Parsed { context, ..parsed }));
                 }
             }
         }
         let error = match without_stalling(text, &parsed.context, || engine.parse(text, &parsed.context)) {
-            Ok(command) => return Ok((Action::of(command)?, parsed)),
+            Ok(action) => return Ok((action, parsed)),
             Err(error) => error,
         };
         // Tools send statements such as `SHOW FUNCTIONS` without regard to the default, and these have only one
@@ -199,15 +198,15 @@ impl Queries {
     /// As [`Queries::stored`].
     pub fn columns_of(&self, definition: &Definition) -> Result<Vec<(String, String)>> {
         let (query, context) = self.stored(definition)?;
-        self.context.engine()?.columns(&query, &context).map_err(|error| invalid_sql(&error))
+        self.context.engine().columns(&query, &context).map_err(|error| invalid_sql(&error))
     }
 
     /// Returns the `SELECT` of a stored query, and the context that gives it its meaning.
     ///
     /// # Errors
-    /// [`Class::InvalidQuerySql`]; `UNIMPLEMENTED` if the node has no engine.
+    /// [`Class::InvalidQuerySql`].
     pub fn stored(&self, definition: &Definition) -> Result<(Query, Context)> {
-        let engine = &**self.context.engine()?;
+        let engine = self.context.engine();
         let stored =
             definition.parse(engine).and_then(|(query, _)| Ok((query, definition.plan_context(engine)?)));
         stored.map_err(|error| invalid_sql(&error))
@@ -220,7 +219,7 @@ fn new_context(engine: &dyn Engine, dialect: Dialect, sql: SqlText<'_>, known: &
     (context.session_rules, context.typed_parameters) = (sql.settings.session, sql.typed_parameters.cloned());
     if dialect > Dialect::FIRST {
         (context.schemas, context.tables) = (known.schemas.clone(), known.tables.clone());
-        context.features = engine.planner().features();
+        context.features = engine.features();
     } else {
         context.needs_first_plan = true;
     }

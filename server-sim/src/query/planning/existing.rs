@@ -3,9 +3,9 @@
 use super::parsed::Parsed;
 use crate::auth::Principal;
 use crate::query::definitions::definition::{Definition, Source};
-use crate::query::definitions::statement::{NewStatement, QueryTarget};
+use crate::query::definitions::statement::NewStatement;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::quoted_name;
+use hstream_query::engine::{QueryTarget, quoted_name};
 use hstreamdb_proto::api::TaskStatusPb;
 use hstreamdb_proto::parse::sql::code;
 use std::sync::Arc;
@@ -46,7 +46,7 @@ impl Queries {
         parsed: &Parsed,
     ) -> Option<(Arc<Definition>, Option<String>)> {
         let stored = parsed.accepts_existing().then(|| self.existing(new))??;
-        let is_table = self.context.engine().ok()?.internals().table(&new.query, &new.context).is_some();
+        let is_table = self.context.engine().table(&new.query, &new.context).is_some();
         if stored.is_table != is_table || stored.check_see(caller).is_err() {
             return None;
         }
@@ -114,8 +114,7 @@ impl Queries {
     }
 
     pub(in crate::query) fn is_from_earliest(&self, stored: &Definition) -> bool {
-        let parsed = self.context.engine.as_deref().and_then(|engine| stored.parse(engine).ok());
-        parsed.is_some_and(|(_, options)| options.from_earliest)
+        stored.parse(self.context.engine()).is_ok_and(|(_, options)| options.from_earliest)
     }
 }
 

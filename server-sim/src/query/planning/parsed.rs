@@ -4,9 +4,8 @@ use super::settings::Settings;
 use crate::cluster::NodeId;
 use crate::cluster::ownership::Ownership;
 use crate::error::{Class, Result, ServerError};
-use hstream_query::engine::Context;
-use hstream_query::internal::feature::SESSION_ZONES;
-use hstream_query::internal::{Outline, ServerOptions, SessionRules, TypedParameters};
+use hstream_query::engine::feature::SESSION_ZONES;
+use hstream_query::engine::{Context, Outline, ServerOptions, SessionRules, TypedParameters};
 use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 
@@ -64,6 +63,11 @@ impl Parsed {
     /// Whether the statement succeeds without an effect if its resource exists.
     pub(crate) fn accepts_existing(&self) -> bool {
         self.options.if_not_exists.unwrap_or(self.settings.if_not_exists) && !self.outline.replaces
+    }
+
+    /// Whether only the default accepts an existing resource, and needs an equal one.
+    pub(crate) fn refuses_differences(&self) -> bool {
+        self.settings.refuses_differences && self.options.if_not_exists.is_none()
     }
 
     /// The parameters for another node.

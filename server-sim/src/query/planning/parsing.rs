@@ -5,13 +5,12 @@ use super::schemas::KnownNames;
 use super::stalling::in_place;
 use crate::auth::Principal;
 use crate::error::Result;
-use crate::query::definitions::action::Action;
 use crate::query::definitions::catalog::Planned;
 use crate::query::definitions::rights::check_changed_name;
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::Context;
-use hstream_query::internal::{Holder, Outline, StateMemory};
+use hstream_query::engine::{Action, Context, Outline};
+use hstream_query::{Holder, StateMemory};
 use std::sync::Arc;
 
 /// A statement with more tokens counts towards the node's memory while it is parsed.
@@ -21,7 +20,7 @@ const BYTES_PER_TOKEN: usize = 1 << 10;
 
 impl Queries {
     /// # Errors
-    /// The statement's error; `UNIMPLEMENTED` if the node has no engine.
+    /// The statement's error.
     pub(crate) async fn parse(&self, caller: &Principal, sql: SqlText<'_>) -> Result<(Action, Parsed)> {
         // The parser does not know a table that the caller may not see, so its error would mislead.
         let or_denied = |error| check_changed_name(caller, sql.text, sql.namespace).err().unwrap_or(error);
@@ -76,7 +75,7 @@ impl Queries {
     }
 
     fn outline(&self, sql: SqlText<'_>) -> Result<Arc<Outline>> {
-        let engine = self.context.engine()?.internals();
+        let engine = self.context.engine();
         let mut outline =
             in_place(sql.text.len(), || engine.outline(sql.text)).map_err(|error| invalid_sql(&error))?;
         if sql.settings.is_push {
@@ -106,9 +105,7 @@ impl Queries {
             _ if !context.rules().knows_columns => false,
             Action::Select { query, emits: false, .. } => match &query.sources[..] {
                 [] => false,
-                [name] if is_view(name) => {
-                    !self.context.engine().is_ok_and(|engine| engine.is_view_read(query, context))
-                }
+                [name] if is_view(name) => !self.context.engine().is_view_read(query, context),
                 _ => true,
             },
             // The table's run refuses a statement that was bound with another definition.

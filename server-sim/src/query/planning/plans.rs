@@ -11,8 +11,7 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::Schemas;
 use crate::query::definitions::release::StoredRelease;
 use crate::query::running::manager::Queries;
-use hstream_query::internal::Binding;
-use hstream_query::internal::{FeatureNames, feature};
+use hstream_query::engine::{Binding, FeatureNames, feature};
 
 impl Queries {
     /// Plans a new definition, whose sources are resolved, and enters its features. A query that has never used one
@@ -26,7 +25,7 @@ impl Queries {
         definition: &mut Definition,
         schemas: Schemas,
     ) -> Result<Option<String>> {
-        self.choose_plan_among(definition, schemas, self.context.engine()?.planner().features())
+        self.choose_plan_among(definition, schemas, self.context.engine().features())
     }
 
     /// Like [`Queries::choose_plan`], for an unchanged statement. It gains no refusal, which would only restart its
@@ -36,7 +35,7 @@ impl Queries {
         definition: &mut Definition,
         schemas: Schemas,
     ) -> Result<Option<String>> {
-        let mut supported = self.context.engine()?.planner().features();
+        let mut supported = self.context.engine().features();
         if !definition.features.contains(feature::FULL_YEARS.0) {
             supported.remove(feature::FULL_YEARS.0);
         }
@@ -95,7 +94,7 @@ impl Queries {
     /// Returns the facts about the plan of a definition.
     pub(in crate::query) fn binding(&self, definition: &Definition) -> Result<Binding> {
         let (query, context) = self.stored(definition)?;
-        self.context.engine()?.planner().bind(&query, &context).map_err(|error| self.sql_error(&error))
+        self.context.engine().bind(&query, &context).map_err(|error| self.sql_error(&error))
     }
 
     /// Returns those of the features that all present nodes have.
@@ -119,7 +118,7 @@ impl Queries {
     /// Checks the plan that a definition has with these features, and enters those that it uses.
     fn plan_with(&self, definition: &mut Definition, mut allowed: FeatureNames) -> Result<()> {
         // The statement has these features whatever its plan is.
-        let mut written = self.context.engine()?.internals().syntax_features(&definition.sql);
+        let mut written = self.context.engine().syntax_features(&definition.sql);
         written.extend(definition.features.take(feature::STRICT.0));
         allowed.remove(feature::STRICT.0);
         definition.features = &allowed | &written;

@@ -3,7 +3,7 @@
 //! Released nodes compare stored texts, so the order of the options and their spaces are part of the stored format.
 
 use super::parsed::Parsed;
-use hstream_query::internal::{ServerOptions, StatePolicy, quoted_name};
+use hstream_query::engine::{ServerOptions, StatePolicy, quoted_name};
 use hstreamdb_proto::parse::sql::with_option;
 
 /// The defaults of a new query that its stored text must have.

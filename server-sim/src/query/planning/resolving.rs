@@ -16,8 +16,7 @@ use crate::query::definitions::statement::refused;
 use crate::query::running::manager::Queries;
 use crate::store::FIRST_LSN;
 use crate::stream::{Stream, StreamId};
-use hstream_query::engine::{Query, SqlError};
-use hstream_query::internal::{FeatureNames, Rules};
+use hstream_query::engine::{FeatureNames, Query, Rules, SqlError};
 use hstream_query::{Seed, ViewState};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -175,7 +174,7 @@ impl Queries {
             let original = self.context.original_of(input.as_view()?)?;
             if !original.is_table {
                 let current = Input::View(original.to_copy());
-                let engine = self.context.engine.as_deref()?;
+                let engine = self.context.engine();
                 input = current.is_same(&input, engine).then_some(current)?;
             }
             resolved.inputs.push(input);
@@ -241,13 +240,13 @@ impl Queries {
     /// # Errors
     /// [`Class::InvalidQuerySql`]; [`Class::PermissionDenied`] if the caller may not see one of its views; store
     /// errors.
-    pub async fn explain(
+    pub fn explain(
         &self,
         caller: &Principal,
         query: &Query,
-        Parsed { outline, context, settings, .. }: &Parsed,
+        Parsed { outline, context, .. }: &Parsed,
     ) -> Result<(String, Vec<String>)> {
-        let engine = &**self.context.engine()?;
+        let engine = self.context.engine();
         let words = &outline.words;
         let is_continuous = ["EMIT", "CREATE", "INSERT"].iter().any(|word| words.has(word));
         let mut resolved = Resolved::default();
@@ -275,28 +274,16 @@ impl Queries {
         if is_continuous {
             plan.extend(
                 engine
-                    .internals()
                     .copied_columns(query, &context)
                     .into_iter()
                     .map(|(view, columns)| self.describe_copy(&view, columns, &followed)),
             );
         }
-        let mut warnings = if is_continuous {
-            engine.planner().bind(query, &context).unwrap_or_default().warnings
+        let warnings = if is_continuous {
+            engine.bind(query, &context).unwrap_or_default().warnings
         } else {
             Vec::new()
         };
-        let chose_start = outline.has_start || settings.from_earliest;
-        if query.is_view && context.rules().warns_of_surprises && !chose_start {
-            let mut streams = Resolved::default();
-            let names = resolved.inputs.iter().filter_map(Input::as_stream).map(|stream| &stream.name);
-            let visible = names.filter(|name| caller.check(Right::Describe, name).is_ok());
-            visible
-                .filter_map(|name| self.context.streams.by_name(name))
-                .for_each(|stream| streams.push_stream(&stream));
-            self.start_streams(&mut streams, false, &[]).await?;
-            warnings.extend(self.skipped_records(&streams.inputs));
-        }
         Ok((plan, warnings))
     }
 

@@ -13,7 +13,7 @@ use crate::query::definitions::inputs::Schemas;
 use crate::query::definitions::statement::invalid_sql;
 use crate::query::running::manager::Queries;
 use crate::stream::Stream;
-use hstream_query::internal::{Conformer, Relation, Schema, SchemaKind, Words};
+use hstream_query::engine::{Conformer, Relation, Schema, SchemaKind, Words};
 use hstreamdb_proto::sql_value::Type;
 use hstreamdb_proto::sql_value::declared::ColumnType;
 use std::collections::BTreeMap;
@@ -114,13 +114,14 @@ impl Queries {
 
     /// Returns the check for the records of a declared stream, or of the stream of a table.
     pub(crate) async fn conformer_of(&self, stream: &Stream) -> Result<Option<Conformer>> {
-        let (Some(engine), Some(schema)) = (&self.context.engine, self.context.streams.schema(stream)) else {
+        let engine = self.context.engine();
+        let Some(schema) = self.context.streams.schema(stream) else {
             return Ok(None);
         };
         let conformer = if schema.kind == SchemaKind::Table {
-            engine.internals().change_checker(&self.stored(&*self.view(&stream.name).await?)?.0)
+            engine.change_checker(&self.stored(&*self.view(&stream.name).await?)?.0)
         } else {
-            engine.internals().conformer(&schema)
+            engine.conformer(&schema)
         };
         conformer.map(Some).map_err(|error| invalid_sql(&error))
     }
@@ -134,12 +135,10 @@ impl Queries {
             return Ok(known.clone());
         }
         let (query, context) = self.stored(definition)?;
-        let engine = self.context.engine()?;
-        let schema = match engine.internals().table(&query, &context) {
+        let engine = self.context.engine();
+        let schema = match engine.table(&query, &context) {
             Some(table) => Some(table.schema),
-            None => {
-                engine.internals().result_schema(&query, &context).map_err(|error| invalid_sql(&error))?
-            }
+            None => engine.result_schema(&query, &context).map_err(|error| invalid_sql(&error))?,
         };
         Ok(definition.result_schema.0.get_or_init(|| schema.map(Arc::new)).clone())
     }
@@ -148,12 +147,7 @@ impl Queries {
     pub(crate) fn relation_of(&self, view: &Definition) -> Option<Arc<Relation>> {
         let relation = view.result_schema.1.get_or_init(|| {
             let (query, context) = self.stored(view).ok()?;
-            self.context
-                .engine()
-                .ok()?
-                .internals()
-                .relation(&view.result.name, &query, &context)
-                .map(Arc::new)
+            self.context.engine().relation(&view.result.name, &query, &context).map(Arc::new)
         });
         relation.clone()
     }

@@ -1,7 +1,7 @@
 //! The settings with which an interface runs a statement. They are the only way in which interfaces differ.
 
 use crate::query::definitions::versions::fields::DefaultDialect;
-use hstream_query::internal::{SessionRules, Zone};
+use hstream_query::engine::{SessionRules, Zone};
 use hstreamdb_proto::sql_value::pg_datetime::DateOrder;
 
 /// An option in the text of a statement takes precedence over its setting.
@@ -19,10 +19,12 @@ pub(crate) struct Settings {
     pub wait: bool,
     /// `START = EARLIEST` is the default of a new view, and of a new query that writes to a stream.
     pub from_earliest: bool,
-    /// `DURATION = UNLIMITED` is the default of a new stream.
+    /// `DURATION = UNLIMITED` is the default of the stream that a new query creates.
     pub keeps_records: bool,
     /// The default of `IF_NOT_EXISTS`.
     pub if_not_exists: bool,
+    /// That default accepts only an equal resource, because the caller would not notice the warning about another one.
+    pub refuses_differences: bool,
     /// The default of `ONLINE`.
     pub online: bool,
     /// `STATE = REBUILD` is the default, and a second `INSERT … SELECT` between the same streams needs `START`.
@@ -46,12 +48,31 @@ impl Settings {
     /// The settings of the PostgreSQL port. It has the latest dialect, whatever the default of its node is.
     pub(crate) const POSTGRESQL: Settings = Settings {
         strict: Some(true),
+        from_earliest: true,
+        keeps_records: true,
+        keeps_totals: true,
+        keeps_position: true,
         checks_definitions: true,
         session: SessionRules::POSTGRESQL,
         ..Settings::new(None)
     };
 
-    /// The settings of gRPC and REST.
+    /// The settings of a statement that a client sends with gRPC or REST.
+    pub(crate) const fn of_client(default_dialect: DefaultDialect) -> Settings {
+        Settings {
+            strict_over_tables: true,
+            wait: true,
+            from_earliest: true,
+            keeps_records: true,
+            if_not_exists: true,
+            online: true,
+            keeps_totals: true,
+            keeps_position: true,
+            ..Settings::new(default_dialect)
+        }
+    }
+
+    /// Settings without defaults, for a text that has all its options: a stored or forwarded one, or the server's own.
     pub(crate) const fn new(default_dialect: DefaultDialect) -> Settings {
         Settings {
             default_dialect,
@@ -62,6 +83,7 @@ impl Settings {
             from_earliest: false,
             keeps_records: false,
             if_not_exists: false,
+            refuses_differences: false,
             online: false,
             keeps_totals: false,
             keeps_position: false,

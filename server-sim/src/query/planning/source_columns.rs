@@ -4,7 +4,7 @@ use crate::error::Result;
 use crate::query::definitions::definition::Definition;
 use crate::query::running::manager::Queries;
 use crate::store::FIRST_LSN;
-use hstream_query::internal::{Schema, SchemaColumn, TableInfo, TableSchema, feature};
+use hstream_query::engine::{Schema, SchemaColumn, TableInfo, TableSchema, feature};
 use hstream_records::commit_log::Link;
 use hstreamdb_proto::sql_value::Type;
 use hstreamdb_proto::sql_value::declared::{ColumnType, Scalar};
@@ -36,8 +36,7 @@ impl Queries {
             *table = self.migrated(table, &link, latest)?;
         } else if self
             .context
-            .engine()?
-            .internals()
+            .engine()
             .source_schema(latest)
             .is_ok_and(|source| absent(&info, &source).is_empty())
         {
@@ -58,7 +57,7 @@ impl Queries {
     ) -> Result<Definition> {
         let before =
             link.schemas.iter().find(|schema| Some(schema.version) == table.adopted_schema(link.log));
-        let statement = self.context.engine()?.internals().migrated_table(&table.sql, before, latest);
+        let statement = self.context.engine().migrated_table(&table.sql, before, latest);
         let mut after = table.clone();
         after.sql = statement.map_err(|error| self.sql_error(&error))?;
         after.features.extend(latest.histories().next().map(|_| feature::IN_PLACE_MIGRATIONS.0.to_owned()));
@@ -73,7 +72,7 @@ impl Queries {
     pub(in crate::query) async fn source_warnings(&self, table: &Definition) -> Option<Vec<String>> {
         let link = self.link_of(table).await.ok()??;
         let info = self.context.table_info(&table.sql)?;
-        let source = self.context.engine().ok()?.internals().source_schema(link.latest()?).ok()?;
+        let source = self.context.engine().source_schema(link.latest()?).ok()?;
         let name = &table.result.name;
         let origin = link.table();
         let connector = &link.connector;

@@ -5,11 +5,8 @@ use super::parsed::Parsed;
 use super::schemas::KnownNames;
 use super::settings::Settings;
 use crate::error::Result;
-use crate::query::definitions::action::Action;
-use crate::query::definitions::statement::QueryTarget;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::Query;
-use hstream_query::internal::{Outline, StatementRead};
+use hstream_query::engine::{Action, Outline, Query, QueryTarget, StatementRead};
 
 /// The words with which `INSERT … SELECT` asks for a continuous query.
 const CONTINUOUS_WORDS: [&str; 3] = ["EMIT", "CHANGE_COLUMN", "DEAD_LETTER_STREAM"];
@@ -46,14 +43,14 @@ impl Queries {
     }
 
     fn gets_strict_mode(&self, action: &Action, parsed: &Parsed, known: &KnownNames) -> bool {
-        let Ok(engine) = self.context.engine() else { return false };
+        let engine = self.context.engine();
         let Parsed { settings, outline, context, .. } = parsed;
         let is_table = |name: &String| known.tables.contains_key(name);
         let over_tables = |query: &Query| !query.sources.iter().any(|name| known.streams.contains(name));
-        let is_view = |query: &Query| query.is_view && engine.internals().table(query, context).is_none();
+        let is_view = |query: &Query| query.is_view && engine.table(query, context).is_none();
         let reads_tables = |read: &StatementRead| {
             let read = engine.parse(&read.sql, &context.clone().with_parameters(&read.parameters));
-            matches!(read.map(Action::of), Ok(Ok(Action::Select { query, .. })) if over_tables(&query))
+            matches!(read, Ok(Action::Select { query, .. }) if over_tables(&query))
         };
         let creation = match action {
             Action::CreateQuery(creation) => creation,

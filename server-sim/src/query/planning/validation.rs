@@ -4,12 +4,10 @@ use super::parsed::{Parsed, SqlText};
 use super::settings::Settings;
 use crate::auth::Principal;
 use crate::error::{Class, Result, ServerError};
-use crate::query::definitions::action::{Action, QueryCreation};
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::NewStatement;
 use crate::query::running::manager::Queries;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Binding;
+use hstream_query::engine::{Action, Binding, QueryCreation, SqlError};
 
 /// Makes a continuous query of any `SELECT`, with or without `EMIT`. The name of the stream is not used.
 const PUSH_PREFIX: &str = "CREATE STREAM results AS ";
@@ -26,20 +24,18 @@ impl Queries {
 
     /// A push query is stored as it is if its rules allow that, because `CREATE STREAM` refuses `LIMIT`.
     pub(super) fn parse_push(&self, parsed: Parsed) -> Result<(Action, Parsed)> {
-        let engine = self.context.engine()?;
+        let engine = self.context.engine();
         let is_plain = parsed.context.rules().stores_push_as_select;
         let plain_error = match engine.parse(&parsed.plain_text, &parsed.context) {
-            Ok(command) => match Action::of(command) {
-                Ok(select @ Action::Select { emits: true, .. }) if is_plain => return Ok((select, parsed)),
-                _ => None,
-            },
+            Ok(select @ Action::Select { emits: true, .. }) if is_plain => return Ok((select, parsed)),
+            Ok(_) => None,
             Err(error) => (is_plain || error.class == SqlError::DIALECT).then_some(error),
         };
         let sql = format!("{PUSH_PREFIX}{}", parsed.plain_text);
-        let command = engine.parse(&sql, &parsed.context).map_err(|error| {
+        let action = engine.parse(&sql, &parsed.context).map_err(|error| {
             self.sql_error(&plain_error.unwrap_or_else(|| without_prefix(error, PUSH_PREFIX.len())))
         })?;
-        Ok((Action::of(command)?, Parsed { plain_text: sql.into(), ..parsed }))
+        Ok((action, Parsed { plain_text: sql.into(), ..parsed }))
     }
 
     /// Returns the sources of a `SELECT` that is valid as a push query.

@@ -17,8 +17,7 @@ use crate::query::running::manager::Queries;
 use crate::store::{Lsn, ShardId};
 use crate::task::DesiredState;
 use hstream_connectors::view_feed::sink_name;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::FeatureNames;
+use hstream_query::engine::{FeatureNames, SqlError};
 use hstream_query::{Failure, ViewState};
 use hstreamdb_proto::sql_error::SqlState;
 use std::collections::BTreeMap;
@@ -155,7 +154,7 @@ impl Queries {
     pub(crate) fn outdated_readers(&self, caller: &Principal, view: &Definition) -> Option<String> {
         let name = &view.result.name;
         let current = view.is_view.then(|| view.to_copy())?;
-        let engine = self.context.engine.as_deref()?;
+        let engine = self.context.engine();
         let readers = self.readers_of(name, |reader, copy| {
             !copy.is_same(&current, engine) && !self.context.is_unaffected(reader, copy, view)
         });
@@ -170,7 +169,7 @@ impl Queries {
             "the previous definition of {noun} {name} is still used by {readers}; {remedy}, or run \
              REFRESH {} {} WITH (CASCADE = TRUE)",
             noun.to_uppercase(),
-            hstream_query::internal::quoted_name(name)
+            hstream_query::engine::quoted_name(name)
         ))
     }
 

@@ -3,7 +3,7 @@
 use super::warnings::uncleared_rows;
 use crate::query::running::manager::Queries;
 use hstream_connectors::view_feed::ViewHealth;
-use hstream_query::internal::Notice;
+use hstream_query::Notice;
 use hstream_task::TableState;
 use hstreamdb_proto::api::TaskStatusPb;
 

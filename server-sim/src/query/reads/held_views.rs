@@ -5,7 +5,7 @@ use crate::query::definitions::definition::{Definition, Source};
 use crate::query::running::followed_tables::Awaited;
 use crate::query::running::manager::Queries;
 use crate::store::{LogStore, Lsn, ShardId};
-use hstream_query::internal::HoldGuard;
+use hstream_query::HoldGuard;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

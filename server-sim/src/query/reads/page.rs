@@ -1,7 +1,7 @@
 //! One page of a finite result.
 
 use bytes::Bytes;
-use hstream_query::internal::Warning;
+use hstream_query::engine::Warning;
 use hstreamdb_proto::extension::ScanProgress;
 
 /// A `SelectResponse` whose warnings have their effects. The generated message is released, and cannot gain fields.

@@ -1,7 +1,8 @@
 //! Bounds the memory of replaced rows that slow readers keep in their snapshots.
 
 use crate::error::{Class, ServerError};
-use hstream_query::internal::{MemoryUsage, RowSnapshot, scaled};
+use hstream_query::engine::RowSnapshot;
+use hstream_query::{MemoryUsage, scaled};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -48,8 +49,7 @@ impl Pins {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hstream_query::engine::{Context, Query, RowSet, SqlError};
-    use hstream_query::internal::KeyedRow;
+    use hstream_query::engine::{Context, KeyedRow, Query, RowSet, SqlError};
     use tokio::time::timeout;
 
     /// The size of the rows, and the pinned bytes.

@@ -10,8 +10,7 @@ use crate::query::definitions::report::dropped_rows;
 use crate::query::running::manager::Queries;
 use crate::query::running::previous_rows::{FrozenView, PreviousRows, PreviousSlot};
 use hstream_query::Failure;
-use hstream_query::engine::{Context, Query};
-use hstream_query::internal::{Attachment, Effect, Warning};
+use hstream_query::engine::{Attachment, Context, Effect, Query, Warning};
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,8 +72,8 @@ impl Queries {
 
     /// Whether the rows have the columns that a statement names, with the types that it expects.
     fn fits(&self, rows: &PreviousRows, select: &Query) -> bool {
-        let Ok(engine) = self.context.engine() else { return false };
-        let words = engine.internals().words(&select.text);
+        let engine = self.context.engine();
+        let words = engine.words(&select.text);
         !rows.added.iter().any(|name| name == "*" || words.has(name))
             && !rows.retyped.iter().any(|name| words.reads_all_columns || words.has(name))
     }

@@ -5,8 +5,7 @@ use crate::query::running::manager::Queries;
 use crate::records::decoder::Unpacked;
 use crate::shard_tail::newest;
 use crate::store::{ShardId, StoredBatch};
-use hstream_query::engine::{Operator, Rows};
-use hstream_query::internal::Coverage;
+use hstream_query::engine::{Coverage, Operator, Rows};
 use std::time::Duration;
 use tokio::time::timeout;
 

@@ -17,8 +17,9 @@ use crate::store::{LogStore, ShardId, StoreError, background, now_ms};
 use crate::stream::Stream;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use hstream_query::Failure;
-use hstream_query::engine::{Context, FiniteQuery, Query, ScanRange, Source, SqlError};
-use hstream_query::internal::{Cause, Effect, Warning};
+use hstream_query::engine::{
+    Cause, Context, Effect, FiniteQuery, Query, ScanRange, Source, SqlError, Warning,
+};
 use hstream_query::scan::{KeyPlacement, ReadAhead, Scan, ScanInput, ShardSpan, StreamShard};
 use hstreamdb_proto::extension::ScanProgress;
 use std::collections::{BTreeMap, HashSet};
@@ -88,7 +89,7 @@ impl Queries {
                 }
             });
         }
-        let query = self.context.engine()?.plan_finite(select, &context, scans.memory.max_query_bytes());
+        let query = self.context.engine().plan_finite(select, &context, scans.memory.max_query_bytes());
         Ok((query.map_err(|error| self.sql_error(&error))?, context))
     }
 

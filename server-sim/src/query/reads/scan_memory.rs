@@ -2,7 +2,7 @@
 
 use crate::error::{Class, Result, ServerError};
 use crate::limits::{Budget, Charge, Limits};
-use hstream_query::internal::{Holder, StateMemory};
+use hstream_query::{Holder, StateMemory};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;

@@ -6,9 +6,7 @@ use super::tables::PinnedRows;
 use crate::error::Result;
 use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
-use hstream_query::engine::FiniteQuery;
-use hstream_query::internal::Warning;
-use hstream_query::internal::{ViewFetch, ViewInput};
+use hstream_query::engine::{FiniteQuery, ViewFetch, ViewInput, Warning};
 use hstream_query::scan::ScanInput;
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@ use crate::query::definitions::definition::Definition;
 use crate::query::running::captured_tables::{CapturedTable, table_names};
 use crate::query::running::manager::Queries;
 use crate::store::ShardId;
-use hstream_query::internal::Warning;
+use hstream_query::engine::Warning;
 use hstream_records::commit_log::Commit;
 use std::collections::BTreeMap;
 use std::sync::Arc;

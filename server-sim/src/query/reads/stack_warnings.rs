@@ -3,7 +3,7 @@
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::report::{Dropped, GONE, Report};
 use crate::query::running::manager::Queries;
-use hstream_query::internal::Warning;
+use hstream_query::engine::Warning;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -13,8 +13,7 @@ use crate::query::running::manager::Queries;
 use crate::store::ShardId;
 use futures::future::BoxFuture;
 use hstream_query::engine::{Context, Options, Query};
-use hstream_query::internal::ExpiredBatches;
-use hstream_query::{Failure, TransientQuery};
+use hstream_query::{ExpiredBatches, Failure, TransientQuery};
 use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,7 +46,7 @@ impl Queries {
         context: &Context,
         options: &Options,
     ) -> Result<Transient> {
-        let engine = &**self.context.engine()?;
+        let engine = self.context.engine();
         let mut resolved = self.resolve(caller, query, context.rules()).await?;
         let schemas = resolved.schemas("");
         let features = self.common_features(&context.features);

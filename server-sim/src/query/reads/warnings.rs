@@ -11,11 +11,8 @@ use crate::query::definitions::report::{self, Dropped, GONE, Report};
 use crate::query::running::manager::Queries;
 use crate::store::now_ms;
 use crate::stream::holds::RemovedUnread;
-use hstream_query::QueryStats;
-use hstream_query::engine::RowSet;
-use hstream_query::internal::Notice;
-use hstream_query::internal::quoted_name;
-use hstream_query::internal::{Effect, Warning};
+use hstream_query::engine::{Effect, RowSet, Warning, quoted_name};
+use hstream_query::{Notice, QueryStats};
 use hstreamdb_proto::api::TaskStatusPb;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -213,7 +210,7 @@ impl Queries {
             .chain(read.stopped_tables.iter().cloned())
             .chain(tables)
             .chain(copies)
-            .chain(view.zone_warnings(self.context.engine.as_deref()))
+            .chain(view.zone_warnings(self.context.engine()))
             .chain(self.inherited_warnings(view, &read.dropped))
             .chain(own)
             .collect()

@@ -3,7 +3,7 @@
 use super::table_owners::TableOwners;
 use crate::auth::Tokens;
 use crate::cluster::ownership::{Claim, Ownership};
-use crate::error::{Code, Result, ServerError};
+use crate::error::Result;
 use crate::query::definitions::catalog::{Catalog, report_key};
 use crate::query::definitions::definition::{Definition, start_positions};
 use crate::query::definitions::report::Report;
@@ -16,8 +16,7 @@ use crate::subscription::Subscriptions;
 use crate::task::CheckpointStore;
 use futures::future::BoxFuture;
 use hstream_connectors::Connectors;
-use hstream_query::engine::{Operator, SqlError};
-use hstream_query::internal::{Cause, Classifier};
+use hstream_query::engine::{Classifier, Operator, SqlError};
 use hstream_query::{Engine, Failure, QueryStats, QuiesceGate, RunStart};
 use hstream_store::condition::AppendCondition;
 use std::sync::{Arc, OnceLock};
@@ -25,8 +24,8 @@ use std::sync::{Arc, OnceLock};
 /// The dependencies of queries.
 #[derive(Debug)]
 pub struct QueryContext {
-    /// The SQL engine, if there is one.
-    pub engine: Option<Arc<dyn Engine>>,
+    /// The SQL engine.
+    pub engine: Arc<dyn Engine>,
     /// The log of all streams, with statistics (`CountedLog`).
     pub records: Arc<dyn LogStore>,
     /// The underlying log, which includes the journals that clients cannot reach.
@@ -55,28 +54,20 @@ pub struct QueryContext {
 
 impl QueryContext {
     /// Returns the SQL engine.
-    ///
-    /// # Errors
-    /// `UNIMPLEMENTED` if the node has no engine.
-    pub fn engine(&self) -> Result<&Arc<dyn Engine>> {
-        self.engine.as_ref().ok_or_else(|| {
-            let text =
-                "this server does not have queries, as it was started with `NodeConfig::sql` set to `None`";
-            ServerError::plain(Code::Unimplemented, text)
-        })
+    pub fn engine(&self) -> &dyn Engine {
+        &*self.engine
     }
 
     /// Plans a stored query under its own rules, and returns an operator with empty state.
     pub(in crate::query) fn plan(&self, definition: &Definition) -> Result<Box<dyn Operator>, SqlError> {
-        let no_engine = |error: ServerError| Cause::Internal.error(error.to_string());
-        let engine = self.engine().map_err(no_engine)?;
-        engine.plan(&definition.parse(&**engine)?.0, &definition.plan_context(&**engine)?)
+        let engine = self.engine();
+        engine.plan(&definition.parse(engine)?.0, &definition.plan_context(engine)?)
     }
 
     /// Returns the classifier for the change records of a table.
     pub fn classifier(&self, table: &Definition) -> Option<Classifier> {
-        let engine = self.engine.as_deref()?;
-        engine.internals().classifier(&table.parse(engine).ok()?.0)
+        let engine = self.engine();
+        engine.classifier(&table.parse(engine).ok()?.0)
     }
 
     /// Returns the table whose own stream receives the results of a query.

@@ -2,7 +2,7 @@
 
 use super::manager::Queries;
 use crate::query::definitions::definition::Definition;
-use hstream_query::internal::Warning;
+use hstream_query::engine::Warning;
 
 const REASON: &str = "failed input";
 

@@ -10,8 +10,9 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::report::Report;
 use crate::store::ShardId;
 use crate::task::{Progress, Runner, Status, TaskHandle};
-use hstream_query::internal::{Fullness, InputHold, KeptTable, LastState, TableLink};
-use hstream_query::{Positions, QueryStats, SnapshotRead};
+use hstream_query::{
+    Fullness, InputHold, KeptTable, LastState, Positions, QueryStats, SnapshotRead, TableLink,
+};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;

@@ -5,7 +5,7 @@ use crate::error::Result;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::statement::invalid_sql;
 use hstream_query::QueryStats;
-use hstream_query::internal::Schema;
+use hstream_query::engine::Schema;
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::Type;
 use hstreamdb_proto::sql_value::declared::ColumnType;
@@ -47,10 +47,9 @@ pub(crate) fn missing_column(name: &str) -> Fault {
 
 impl QueryContext {
     pub(in crate::query) fn indexable_columns(&self, view: &Definition) -> Result<IndexableColumns> {
-        let engine = &**self.engine()?;
+        let engine = self.engine();
         let columns = view.parse(engine).and_then(|(query, _)| {
             let context = view.plan_context(engine)?;
-            let engine = engine.internals();
             Ok(IndexableColumns {
                 schema: engine.result_schema(&query, &context)?,
                 volatile: engine.volatile_columns(&query, &context)?,

@@ -11,7 +11,7 @@ use crate::async_method::async_method;
 use crate::auth::Principal;
 use crate::cluster::NodeId;
 use crate::cluster::features::FeatureNames;
-use crate::cluster::ownership::{Candidate, Claim, Fitness, Keeper, Kind};
+use crate::cluster::ownership::{Candidate, Claim, Fitness, Kind, ResourceHandler};
 use crate::disk_space::DiskSpace;
 use crate::error::{Class, Result, ServerError};
 use crate::query::definitions::capability::SqlCapability;
@@ -206,7 +206,7 @@ impl Queries {
         if session.is_exclusive() || !term.is_valid() {
             return Ok(());
         }
-        let mut capability = SqlCapability::of(engine.as_deref(), term.generation());
+        let mut capability = SqlCapability::of(&**engine, term.generation());
         let me_now = Candidate { node: me, session: Some(term.generation()) };
         capability.free_bytes = Some(self.free_bytes_to_publish(self.published_free_bytes(me_now)));
         let is_published = catalog.read().capability(me_now) == Some(&capability);
@@ -251,11 +251,11 @@ impl Queries {
         let mut report = self.report_with_losses(&definition);
         if definition.is_view {
             report.warnings.extend(self.context.about_copies(&definition));
-            report.warnings.extend(definition.zone_warnings(self.context.engine.as_deref()));
+            report.warnings.extend(definition.zone_warnings(self.context.engine()));
         } else if !definition.is_feed() && !definition.is_push() && !definition.terminated {
             report.warnings.extend(self.context.outdated_copies(&definition));
             report.warnings.extend(self.failing_view(&definition));
-            report.warnings.extend(definition.zone_warnings(self.context.engine.as_deref()));
+            report.warnings.extend(definition.zone_warnings(self.context.engine()));
         }
         report
             .warnings
@@ -465,7 +465,7 @@ impl Queries {
     }
 }
 
-impl Keeper for Queries {
+impl ResourceHandler for Queries {
     fn fitness(&self, id: &str, node: Candidate) -> Fitness {
         self.context.catalog.read().fitness(id, node)
     }

@@ -5,7 +5,7 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::{Input, ViewCopy, flatten};
 use crate::query::definitions::report::GONE;
 use crate::task::DesiredState;
-use hstream_query::internal::{Effect, Warning};
+use hstream_query::engine::{Effect, Warning};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A search for the outdated copies behind one query.
@@ -86,7 +86,7 @@ impl QueryContext {
     /// Returns `dropped` or `replaced` if the view no longer matches its copy.
     pub(in crate::query) fn change_of(&self, copy: &ViewCopy) -> Option<&'static str> {
         let Some(view) = self.catalog.read().view(&copy.name).cloned() else { return Some("dropped") };
-        (!view.to_copy().is_same(copy, self.engine.as_deref()?)).then_some("replaced")
+        (!view.to_copy().is_same(copy, self.engine())).then_some("replaced")
     }
 
     /// Returns the warnings about the tables and views of which a query has copies.
@@ -101,7 +101,7 @@ impl QueryContext {
         let remnants = self.tables_of(query).into_values().filter(|table| table.is_remnant());
         let views =
             Vec::from_iter(names.into_iter().filter_map(|name| self.catalog.read().view(name).cloned()));
-        let zones = Vec::from_iter(views.iter().flat_map(|view| view.zone_warnings(self.engine.as_deref())));
+        let zones = Vec::from_iter(views.iter().flat_map(|view| view.zone_warnings(self.engine())));
         let incomplete = views.into_iter().chain(remnants).filter_map(|view| {
             let source = view.reader_id();
             let removed = self.streams.known_removed_unread(&source);

@@ -1,8 +1,7 @@
 //! Keeps the last complete rows of a view during its rebuild, while the node has the memory.
 
 use crate::query::definitions::definition::Definition;
-use hstream_query::StoppedView;
-use hstream_query::internal::{Evictable, MemoryUsage};
+use hstream_query::{Evictable, MemoryUsage, StoppedView};
 use hstream_store::background;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};

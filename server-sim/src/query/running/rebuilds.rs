@@ -7,7 +7,7 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::report::Report;
 use crate::query::definitions::shortage::Rebuild;
 use hstream_query::Positions;
-use hstream_query::internal::{ViewTraits, quoted_name};
+use hstream_query::engine::{ViewTraits, quoted_name};
 
 /// The least size that a first failure assumes for the sources. Their reports can be older than a quick load, and a
 /// size near zero could never halve.
@@ -29,8 +29,8 @@ impl QueryContext {
     /// Returns the traits of a stored view. One that this node cannot plan counts as keeping history.
     pub(in crate::query) fn traits_of<'d>(&self, view: &'d Definition) -> &'d ViewTraits {
         let bound = || {
-            let engine = self.engine.as_deref()?;
-            engine.planner().bind(&view.parse(engine).ok()?.0, &view.plan_context(engine).ok()?).ok()
+            let engine = self.engine();
+            engine.bind(&view.parse(engine).ok()?.0, &view.plan_context(engine).ok()?).ok()
         };
         let unknown = ViewTraits { keeps_history: true, ..ViewTraits::default() };
         view.result_schema.2.get_or_init(|| bound().map_or(unknown, |bound| bound.traits))

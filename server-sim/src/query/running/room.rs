@@ -7,7 +7,7 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::shortage::{Demand, SPARE_BYTES, Shortage};
 use crate::store::now_ms;
 use crate::task::{Activity, DesiredState, TaskHandle as _};
-use hstream_query::internal::MemoryUsage;
+use hstream_query::MemoryUsage;
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;

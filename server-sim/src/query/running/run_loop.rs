@@ -13,12 +13,11 @@ use crate::query::definitions::shortage::{Rebuild, Shortage};
 use crate::store::{StoreError, now_ms};
 use crate::stream::StreamId;
 use crate::task::{Activity, Progress, StopSignal, backoff_delay};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{
-    Cause, InputHold, KeptTable, LastState, Partitioner, RunHooks, SourceLog, TableHooks, TableLink, feature,
-    flush_journal, serve_with_hold,
+use hstream_query::engine::{Cause, Partitioner, SqlError, feature};
+use hstream_query::{
+    DeadLetters, Failure, InputHold, KeptTable, LastState, QueryStats, RunHooks, RunStart, Shards,
+    SnapshotRead, SourceLog, TableHooks, TableLink, flush_journal, serve_with_hold,
 };
-use hstream_query::{DeadLetters, Failure, QueryStats, RunStart, Shards, SnapshotRead};
 use parking_lot::Mutex;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -143,7 +142,6 @@ impl RunLoop {
             let definition = self.context.catalog.read().definition(&self.id).cloned();
             let Some(definition) = definition else { break };
             let health = self.stats.health();
-            let mut was_evicted = false;
             let ended = tokio::select! {
                 biased;
                 // The journal makes it safe to drop a run at any point.
@@ -151,7 +149,6 @@ impl RunLoop {
                     Err(RunError::transient(why))
                 }
                 failure = starvation::eviction(&definition, &self.stats) => {
-                    was_evicted = true;
                     Err(self.describe_failure(&definition, failure))
                 }
                 ended = self.run_once(&definition, &mut view_reads) => ended,
@@ -171,15 +168,14 @@ impl RunLoop {
             let is_final = tries.is_some_and(|tries| failures > tries);
             if let Some(exceeded) = exceeded.filter(|_| is_final) {
                 let shortage = match exceeded {
-                    Exceeded::Memory => Some(
-                        starvation::shortage(&self.context, &definition, &self.stats, origin, was_evicted)
-                            .await,
-                    ),
+                    Exceeded::Memory => {
+                        Some(starvation::shortage(&self.context, &definition, &self.stats, origin).await)
+                    }
                     Exceeded::Size => None,
                 };
                 let rebuild = self.context.plan_rebuild(&definition, origin.rebuild);
-                if let Some(shortage) = shortage {
-                    why = format!("{why}; {}", shortage.outlook());
+                if shortage.is_some() {
+                    why = format!("{why}; the query resumes when a node has room");
                 } else if let Some(advice) = discard_advice(&definition).filter(|_| rebuild.is_none()) {
                     why = format!("{why}; {advice}");
                 }
@@ -210,9 +206,9 @@ impl RunLoop {
         view_reads: &mut mpsc::Receiver<Box<SnapshotRead>>,
     ) -> Result<(), RunError> {
         let kept = self.kept.lock().take();
-        let engine = self.context.engine().map_err(RunError::transient)?;
+        let engine = self.context.engine();
         // The query continues without the user once a node that supports it takes it over.
-        definition.check_engine(&**engine).map_err(RunError::transient)?;
+        definition.check_engine(engine).map_err(RunError::transient)?;
         let operator = self.context.plan(definition)?;
         self.context.choose_indexes(&self.id, &self.stats);
         let start = prepare(&self.context, &self.claim, definition, self.stats.clone()).await?;
@@ -391,8 +387,8 @@ fn shards_of(context: &QueryContext, stream: StreamId) -> Option<Shards> {
 async fn partitioner(context: &QueryContext, query: &Definition) -> Result<Option<Partitioner>, RunError> {
     context.catalog.catch_up().await?;
     let Some(table) = context.filled_table(query) else { return Ok(None) };
-    let engine = &**context.engine().map_err(RunError::transient)?;
-    Ok(engine.internals().partitioner(&table.parse(engine)?.0, context.unknown_change_column(query, &table)))
+    let engine = context.engine();
+    Ok(engine.partitioner(&table.parse(engine)?.0, context.unknown_change_column(query, &table)))
 }
 
 /// Builds the inputs of a new run.

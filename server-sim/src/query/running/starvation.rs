@@ -7,20 +7,11 @@ use crate::query::definitions::definition::Definition;
 use crate::query::definitions::report::Report;
 use crate::query::definitions::shortage::{Rebuild, SPARE_BYTES, Shortage};
 use crate::store::{memory, now_ms};
-use hstream_query::internal::{Cause, Evictable, MemoryUsage};
-use hstream_query::{Failure, QueryStats};
+use hstream_query::engine::Cause;
+use hstream_query::{Evictable, Failure, MemoryUsage, QueryStats};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 use tokio::time::Instant;
-
-/// `--auto-resume-queries`. It belongs to the process, because the released `NodeConfig` cannot gain a field.
-static RESUMES: AtomicBool = AtomicBool::new(false);
-
-/// Makes the queries that run out of memory in this process resume by themselves.
-pub(crate) fn resume_after_shortages() {
-    RESUMES.store(true, Ordering::Relaxed);
-}
 
 /// Resolves when a table needs the memory of this query's state. It never does for a table.
 pub(super) async fn eviction(query: &Definition, stats: &QueryStats) -> Failure {
@@ -79,14 +70,11 @@ impl Origin {
 }
 
 /// Measures the node after a run has freed its state.
-///
-/// A query that has made room for a table, or that a move has stopped, always resumes by itself.
 pub(super) async fn shortage(
     context: &QueryContext,
     query: &Definition,
     stats: &QueryStats,
     origin: Origin,
-    was_evicted: bool,
 ) -> Shortage {
     // It cannot panic, and the runtime cancels it only when it shuts down.
     let _ = tokio::task::spawn_blocking(memory::release_free_memory).await;
@@ -104,12 +92,7 @@ pub(super) async fn shortage(
         // With a margin, it might ask for more than the node on which it ran can have. A second failure adds it.
         shortage.needed_bytes = (cost as u64).max(SPARE_BYTES);
     }
-    shortage.resumes = was_evicted
-        || can_return
-        || is_disturbed
-        || RESUMES.load(Ordering::Relaxed)
-        || origin.shortage.is_some_and(|one| one.resumes);
-    if shortage.resumes && !context.ownership.session().is_exclusive() {
+    if !context.ownership.session().is_exclusive() {
         MOVES.lock().note_misfit(&query.id, bytes as u64, shortage.needed_bytes, origin.moved_from.is_some());
     }
     shortage

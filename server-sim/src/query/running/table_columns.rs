@@ -4,14 +4,13 @@ use super::context::QueryContext;
 use crate::query::definitions::definition::Definition;
 use crate::query::definitions::inputs::{Input, ViewCopy, parse_stored};
 use hstream_query::Engine;
-use hstream_query::engine::{Context, Query, Source};
-use hstream_query::internal::{SchemaColumn, TableInfo};
+use hstream_query::engine::{Context, Query, SchemaColumn, Source, TableInfo};
 use std::collections::BTreeSet;
 
 impl QueryContext {
     /// Returns the columns of a table that a query reads, also behind views. `None` stands for all.
     fn used_columns(&self, reader: &Definition, table: &str) -> Option<BTreeSet<String>> {
-        let engine = self.engine.as_deref()?;
+        let engine = self.engine();
         used(
             engine,
             (&reader.parse(engine).ok()?.0, &reader.plan_context(engine).ok()?),
@@ -32,13 +31,13 @@ impl QueryContext {
         table: &Definition,
     ) -> bool {
         let has_same_columns = || {
-            let engine = self
-                .engine
-                .as_deref()
-                .filter(|engine| !engine.internals().words(&reader.sql).reads_all_columns)?;
+            let engine = self.engine();
+            if engine.words(&reader.sql).reads_all_columns {
+                return None;
+            }
             let (old, new) = (self.table_info(&copy.sql)?, self.table_info(&table.sql)?);
             let used = self.used_columns(reader, &copy.name)?;
-            let words = engine.internals().words(&reader.sql);
+            let words = engine.words(&reader.sql);
             let is_same =
                 |before: &SchemaColumn, now: &SchemaColumn| now.name == new.lineage.current(&before.name);
             let mut changed = old.schema.columns.iter().filter(|before| {
@@ -69,14 +68,17 @@ impl QueryContext {
 
     /// Binds the statement of a table.
     pub(in crate::query) fn table_info(&self, statement: &str) -> Option<TableInfo> {
-        let engine = self.engine.as_deref()?;
+        let engine = self.engine();
         let context = Context::latest();
-        engine.internals().table(&parse_stored(engine, statement, &context).ok()?.0, &context)
+        engine.table(&parse_stored(engine, statement, &context).ok()?.0, &context)
     }
 
     /// Returns the `CHANGE_COLUMN` of a query's results.
     pub(in crate::query) fn change_column(&self, query: &Definition) -> Option<String> {
-        let engine = self.engine.as_deref().filter(|_| !query.is_view)?;
+        if query.is_view {
+            return None;
+        }
+        let engine = self.engine();
         let columns = engine.columns(&query.parse(engine).ok()?.0, &query.plan_context(engine).ok()?).ok()?;
         columns.into_iter().find(|(_, source)| source == "CHANGE_COLUMN").map(|(name, _)| name)
     }
@@ -100,7 +102,7 @@ fn used(
     inputs: &[Input],
     table: &str,
 ) -> Option<BTreeSet<String>> {
-    let copied = engine.internals().copied_columns(query, context);
+    let copied = engine.copied_columns(query, context);
     let mut columns = BTreeSet::new();
     for ((name, source), input) in query.sources.iter().zip(&context.sources).zip(inputs) {
         match (input.as_view(), source) {

@@ -12,8 +12,7 @@ use crate::query::definitions::definition::{Definition, Source};
 use crate::store::{Expect, FIRST_LSN, Lsn, ShardId, ShardSpec, now_ms};
 use crate::stream::holds::{Reader, ReaderCatalog as _};
 use crate::stream::{NewStream, StreamId};
-use hstream_query::Failure;
-use hstream_query::internal::{Commit, TableLink, last_commit};
+use hstream_query::{Commit, Failure, TableLink, last_commit};
 use std::time::Duration;
 use tokio::time::timeout;
 

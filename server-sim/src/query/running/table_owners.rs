@@ -5,7 +5,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::store::ShardId;
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use hstream_query::internal::SnapshotPages;
+use hstream_query::SnapshotPages;
 use hstreamdb_proto::internal::TableRowsRequest;
 use std::fmt;
 

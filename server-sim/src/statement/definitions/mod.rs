@@ -12,9 +12,7 @@ use crate::operations::query::queries;
 use crate::query::{
     Action, Defaults, Definition, Parsed, Queries, QueryCreation, QueryTarget, StreamCreation,
 };
-use hstream_query::engine::{Kind, Query};
-use hstream_query::internal::Warning;
-use hstream_query::internal::{SchemaKind, ServerOptions, StatePolicy, quoted_name};
+use hstream_query::engine::{Kind, Query, SchemaKind, ServerOptions, StatePolicy, Warning, quoted_name};
 use hstreamdb_proto::sql_error::SqlState;
 use refusal::refusal;
 use std::sync::Arc;
@@ -37,7 +35,7 @@ pub(super) async fn check(
     queries.refresh_names().await;
     match action {
         Action::CreateQuery(QueryCreation { into: QueryTarget::View, query, .. }) if names_table => {
-            let table = queries.context().engine()?.internals().table(query, &parsed.context);
+            let table = queries.context().engine().table(query, &parsed.context);
             if table.is_none() {
                 let hint = "For a copy, create a table with a primary key and run INSERT INTO … SELECT. To follow changes, use CREATE VIEW.";
                 return Err(

@@ -8,7 +8,7 @@ use crate::routing::call::Call;
 use crate::statement::cascade::RunStep;
 use crate::statement::outcome::Reply;
 use crate::statement::select::{ReadOrigin, Selection, Streams};
-use hstream_query::internal::{ColumnChange, Schema, SchemaColumn, SchemaKind, changed_schema, quoted_name};
+use hstream_query::engine::{ColumnChange, Schema, SchemaColumn, SchemaKind, changed_schema, quoted_name};
 use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::declared::{ColumnType, Scalar};
 use std::sync::Arc;

@@ -19,8 +19,7 @@ use crate::operations::detached::run_detached;
 use crate::operations::query::queries;
 use crate::query::{Action, Parsed, QueryCreation, QueryTarget, TableChange};
 use crate::routing::call::Call;
-use hstream_query::engine::Kind;
-use hstream_query::internal::ServerOptions;
+use hstream_query::engine::{Kind, ServerOptions};
 use intention::{Intention, is_temporary};
 use readers::Readers;
 
@@ -50,7 +49,7 @@ pub(super) async fn run_with_readers(
     parsed: &mut Parsed,
     run_step: RunStep,
 ) -> Result<Reply> {
-    node.as_server().queries.protect_totals(node.caller(), &action, parsed).await?;
+    node.as_server().queries.protect_totals(node.caller(), &action, parsed)?;
     let name = match &action {
         Action::CreateQuery(QueryCreation { into: QueryTarget::View, name, or_replace: true, .. })
         | Action::AlterTable(TableChange { name, .. })

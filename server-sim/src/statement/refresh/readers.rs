@@ -7,8 +7,7 @@ use crate::operations::query::queries;
 use crate::query::{Action, Cascade, Definition, DryRun, Parsed, TableChange};
 use crate::statement::view_sinks::ViewSink;
 use crate::store::now_ms;
-use hstream_query::engine::Kind;
-use hstream_query::internal::StatePolicy;
+use hstream_query::engine::{Kind, StatePolicy};
 use hstreamdb_proto::sql_error::SqlState;
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use crate::query::{Cascade, refresh_statement};
 use crate::routing::placement::without_redirect;
 use crate::statement::cascade::RunStep;
 use crate::statement::view_sinks::ViewSink;
-use hstream_query::internal::{StatePolicy, quoted_name};
+use hstream_query::engine::{StatePolicy, quoted_name};
 
 /// Returns the warnings of the readers.
 pub(super) async fn run(node: &Access, cascade: &Cascade, run_step: RunStep) -> Result<Vec<String>> {

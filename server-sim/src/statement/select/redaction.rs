@@ -6,7 +6,7 @@
 use crate::error::{Class, Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::query::{Definition, ResultPage};
-use hstream_query::internal::{Effect, Warning};
+use hstream_query::engine::{Effect, Warning};
 
 const HIDDEN: &str = "the details require the right to read the view's sources";
 

@@ -7,10 +7,8 @@ use crate::operations::query::queries;
 use crate::query::ResultPage;
 use crate::query::{Definition, PinnedRows, Pins, Tails, warnings};
 use bytes::Bytes;
-use hstream_query::Failure;
-use hstream_query::engine::{Context, Query, RowSet};
-use hstream_query::internal::Warning;
-use hstream_query::internal::advance_read;
+use hstream_query::engine::{Context, Query, RowSet, Warning};
+use hstream_query::{Failure, advance_read};
 use std::sync::LazyLock;
 use tokio::sync::Semaphore;
 
@@ -41,7 +39,7 @@ impl Snapshot {
     /// Evaluates a `SELECT` without `FROM`.
     pub(super) async fn evaluate(node: &Access, select: &Query, context: &Context) -> Result<Snapshot> {
         let queries = queries(node)?;
-        let engine = queries.context().engine()?.clone();
+        let engine = queries.context().engine.clone();
         let select = select.clone();
         let context = context.clone();
         // The semaphore is never closed. An evaluation keeps its permit even if the caller is cancelled.

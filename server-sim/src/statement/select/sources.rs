@@ -45,7 +45,7 @@ impl Selection {
         }
         let queries = queries(node)?;
         let named = call.await_store(self.resolve(node, streams)).await?;
-        let engine = queries.context().engine()?;
+        let engine = queries.context().engine();
         if !must_scan
             && matches!(named[..], [ScanSource::View(_)])
             && in_place(self.query.text.len(), || engine.is_view_read(&self.query, &self.parsed.context))
@@ -103,9 +103,9 @@ impl Selection {
             ScanSource::Stream(_) => None,
         });
         let views = views.collect();
-        let engine = queries.context().engine()?;
+        let engine = queries.context().engine();
         let views = open_all(node, call, views, context.skips_errors(), || {
-            engine.internals().view_fetches(&self.query, &context)
+            engine.view_fetches(&self.query, &context)
         })
         .await?;
         queries.scan(&node.scans, query, sources, views).await

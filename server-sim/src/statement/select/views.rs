@@ -14,9 +14,7 @@ use crate::query::{
 };
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use hstream_query::engine::Context;
-use hstream_query::internal::ViewFetch;
-use hstream_query::internal::Warning;
+use hstream_query::engine::{Context, ViewFetch, Warning};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;

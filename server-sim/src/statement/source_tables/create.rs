@@ -10,8 +10,7 @@ use crate::statement::cascade::RunStep;
 use crate::statement::outcome::Reply;
 use crate::store::{Expect, ShardId};
 use crate::stream::check_name;
-use hstream_query::internal::ServerOptions;
-use hstream_query::internal::{SourceTables, quoted_name};
+use hstream_query::engine::{ServerOptions, SourceTables, quoted_name};
 use hstream_records::commit_log::{Link, SourceLog, last_commit};
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -70,12 +69,8 @@ fn statement(
             format!("the source has not declared the columns of {} yet", link.table()),
         )
     })?;
-    let schema = queries
-        .context()
-        .engine()?
-        .internals()
-        .source_schema(latest)
-        .map_err(|error| queries.sql_error(&error))?;
+    let schema =
+        queries.context().engine().source_schema(latest).map_err(|error| queries.sql_error(&error))?;
     let holds =
         options.holds_records.unwrap_or_else(|| node.caller().check(Right::Manage, &link.stream).is_ok());
     Ok(format!(

@@ -37,7 +37,7 @@ pub(super) struct TableOptions {
 
 impl TableSet {
     /// The prefix of all keys.
-    pub const PREFIX: &str = hstream_connectors::internal::TABLE_SETS;
+    pub const PREFIX: &str = hstream_connectors::TABLE_SETS;
 
     pub fn key(&self) -> String {
         format!("{}{}/_{}", TableSet::PREFIX, self.log, self.prefix)

@@ -15,7 +15,7 @@ use crate::routing::placement::without_redirect;
 use crate::statement::cascade::RunStep;
 use crate::statement::view_sinks::ViewSink;
 use crate::store::{Expect, MetaMirror, Versioned, background};
-use hstream_query::internal::quoted_name;
+use hstream_query::engine::quoted_name;
 use hstream_records::commit_log::SourceLog;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -49,9 +49,6 @@ impl Examined {
 /// Starts the work. It ends when the node stops.
 pub(in crate::statement) fn follow_sources(node: &Arc<NodeContext>, run_step: RunStep) {
     let context = node.as_server().queries.context();
-    if context.engine.is_none() {
-        return;
-    }
     let meta = context.meta.clone();
     let stop = node.stop.clone();
     let node = Arc::downgrade(node);

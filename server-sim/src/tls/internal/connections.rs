@@ -1,6 +1,6 @@
 //! Counts the connections between this node and the others.
 
-use crate::net::internal::NodeStream;
+use crate::net::NodeStream;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;

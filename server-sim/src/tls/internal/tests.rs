@@ -2,8 +2,7 @@
 
 use super::InternalTlsMode::{Prefer, Require};
 use super::*;
-use crate::net::Net;
-use crate::net::internal::{NodeStream, NodeTransport as _};
+use crate::net::{Net, NodeStream, NodeTransport as _};
 use crate::tls::CertificateExpiry;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,

@@ -29,9 +29,9 @@ const ON_A_DATA_DIRECTORY: &[&str] = &[
     "--log-format json --log-level debug --file-log-path logs/server.log --file-log-size 1000 --file-log-num 2",
     "--log-with-color --log-flush-immediately --reload-on-sighup --postgres-port 7005 --postgres-address 127.0.0.4 \
      --postgres-allow-plaintext --postgres-client-time-zone --postgres-edition 2028",
-    "--memory-limit 256MiB --pause-queries --auto-resume-queries --pause-connectors --count-delayed-records \
-     --max-state-size 64MiB",
-    "--for-tests --log-level warning --edition 2027",
+    "--memory-limit 256MiB --pause-queries --auto-resume-queries --pause-connectors \
+     --max-state-size 64MiB --count-delayed-records=false",
+    "--for-tests --log-level warning --edition 2028",
     "--supervised 7000",
     // Flags of upstream deployments, which the server ignores.
     "--metastore-uri zk://127.0.0.1:0 --store-config logdevice.conf --store-admin-host 127.0.0.1 --store-admin-port 0 \
@@ -87,7 +87,8 @@ fn every_flag_has_a_row_with_a_value_other_than_its_default() {
         let Some(flag) = argument.get_long() else { continue };
         let help = argument.get_help().map(ToString::to_string).unwrap_or_default();
         let default = help.split_once("[default: ").and_then(|(_, rest)| rest.split([',', ']']).next());
-        let differs = |value: &str| Some(value) != default && value != "false";
+        let accepts_only_false = flag == "count-delayed-records";
+        let differs = |value: &str| Some(value) != default && (value != "false" || accepts_only_false);
         if !given.iter().any(|(name, value)| name == flag && value.as_deref().is_none_or(differs)) {
             missing.push(flag);
         }

@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 use std::net::SocketAddr;
 
 const LATE: &str = "CREATE STREAM late AS SELECT line, delay FROM rides WHERE delay > 300;";
+/// The same with its defaults.
+const STORED: &str = "CREATE STREAM late AS SELECT line, delay FROM rides WHERE delay > 300 WITH (START = EARLIEST, DURATION = UNLIMITED);";
 
 struct Server {
     process: ServerProcess,
@@ -91,7 +93,7 @@ async fn a_query_is_made_paused_resumed_terminated_and_deleted() {
     let server = Server::start().await;
     let (post, delete) = (Method::POST, Method::DELETE);
     let made = server.done(post.clone(), "/v1/queries", &json!({"sql": LATE}).to_string()).await;
-    let expected = json!({"name": "late", "sql": LATE, "sources": ["rides"], "result": "late", "status": "RUNNING",
+    let expected = json!({"name": "late", "sql": STORED, "sources": ["rides"], "result": "late", "status": "RUNNING",
         "trouble": null, "rows_read": 0, "rows_dropped": []});
     for (name, value) in expected.as_object().unwrap() {
         assert_eq!(made[name], *value, "{name}");
@@ -235,7 +237,7 @@ async fn metrics_and_console_report_query_progress_and_dropped_records() {
     let list = server.get("/console/queries?filter=RIDES&sort=oldest_ms").await;
     assert_eq!((&list["total"], &list["rows"][0]["name"]), (&json!(1), &json!("late")), "{list}");
     let shown = server.get("/console/queries/late").await;
-    assert_eq!((&shown["sql"], &shown["sources"]), (&json!(LATE), &json!(["rides"])));
+    assert_eq!((&shown["sql"], &shown["sources"]), (&json!(STORED), &json!(["rides"])));
     assert_eq!((&shown["dropped"], &shown["reasons"][0]["records"]), (&json!(1), &json!(1)));
     let last = format!("/console/records/{}", shown["reasons"][0]["last"].as_str().unwrap());
     assert_eq!(server.get(&last).await["text"], "no ride");

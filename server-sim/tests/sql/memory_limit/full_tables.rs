@@ -1,8 +1,10 @@
 //! A table that reaches the memory limit.
 
 use super::{Cap, SHORTAGE, Server, TIMEOUT, WIDE_PER_MIB, wide_view};
+use crate::sql::unary_calls::UnaryCalls;
 use hstream_testkit::eventually;
-use hstreamdb::{ErrorKind, TaskState};
+use hstreamdb::ErrorKind;
+use hstreamdb::admin::TaskState;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -14,7 +16,7 @@ impl Server {
     /// Creates the table `big`, and stores more rows than it can apply. Returns the number that it has applied.
     async fn overfill(&self) -> u64 {
         self.run("CREATE TABLE big (u BIGINT PRIMARY KEY, w TEXT DEFAULT REPEAT('x', 100000))").await;
-        self.run("INSERT INTO big (u) VALUES (0) WITH (WAIT = TRUE)").await;
+        self.run("INSERT INTO big (u) VALUES (0)").await;
         self.run("CREATE VIEW counted AS SELECT COUNT(*) AS n FROM big").await;
         self.run("PAUSE QUERY big").await;
         for first in (0..ROWS).step_by(30) {
@@ -37,21 +39,23 @@ async fn a_full_table_refuses_growth_takes_deletions_and_loses_no_stored_row() {
     let folder = TempDir::new().unwrap();
     let server = Server::start(&folder, CAP, &[]).await;
     let applied = server.overfill().await;
-    let refusal = async || server.client.execute_query("INSERT INTO big (u) VALUES (9)").await.err();
+    let refusal =
+        async || server.client.execute("INSERT INTO big (u) VALUES (9) WITH (WAIT = FALSE)", ()).await.err();
     let error = eventually("growth is refused", TIMEOUT, refusal).await;
     assert!(error.kind() == ErrorKind::Overloaded && !error.may_have_been_applied(), "{error}");
-    let error =
-        server.client.execute_query("INSERT INTO big (u) VALUES (-1) WITH (WAIT = TRUE)").await.unwrap_err();
+    let error = server.client.execute("INSERT INTO big (u) VALUES (-1)", ()).await.unwrap_err();
     assert_eq!(error.code(), Some(450), "{error}");
+    let unary = UnaryCalls::connect(&server.process.url()).await;
     for select in ["SELECT COUNT(*) FROM big", "SELECT n FROM counted"] {
-        let error = server.client.execute_query(select).await.unwrap_err();
-        assert!(error.to_string().contains("without those changes, use client.select"), "{error}");
+        let error = unary.execute_query(select).await.unwrap_err();
+        assert!(error.message().contains("without those changes, use client.select"), "{error}");
     }
     server.run("DROP VIEW counted").await;
     server.run("DELETE FROM big WHERE u = 1").await;
-    server.run("DELETE FROM big WHERE u = 2 AND w <> ''").await;
+    server.run("DELETE FROM big WHERE u = 2 AND w <> '' WITH (WAIT = FALSE)").await;
     server.run("DELETE FROM big WHERE u BETWEEN 3 AND 4").await;
-    server.run(&format!("DELETE FROM big WHERE u = {}", ROWS - 1)).await;
+    // This row is not applied yet, so its deletion must be stored after it.
+    server.run(&format!("DELETE FROM big WHERE u = {} WITH (WAIT = FALSE)", ROWS - 1)).await;
     assert_eq!(server.count(&format!("big WHERE u < {applied}")).await, applied - 4);
     server.process.kill().unwrap();
 

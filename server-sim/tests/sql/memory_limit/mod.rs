@@ -9,7 +9,8 @@ mod state_size;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use hstream_testkit::{Port, ServerProcess, Store, eventually};
-use hstreamdb::{Client, ErrorKind, Parameters, Record, RecordBatch, TaskState};
+use hstreamdb::admin::TaskState;
+use hstreamdb::{Client, ErrorKind, Parameters, Record, RecordBatch};
 use serde_json::{Value, json};
 use std::ops::Range;
 use std::process::Command;
@@ -63,7 +64,7 @@ impl Server {
             Some(url) => command.arg("--store").arg(url),
             None => command.arg("--data-dir").arg(folder.path()),
         };
-        command.env("HSTREAM_AUTO_RESUME_QUERIES", "true");
+
         let http = Port::keep();
         command.args(["--port", "0", "--http-port", &http.number().to_string()]).args(flags);
         let process = ServerProcess::start_command(command).unwrap_or_else(|error| panic!("{error:#}"));
@@ -87,7 +88,7 @@ impl Server {
     }
 
     async fn run(&self, sql: &str) {
-        self.client.execute_query(sql).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
+        self.client.execute(sql, ()).await.unwrap_or_else(|error| panic!("{sql}: {error}"));
     }
 
     /// Appends records with a distinct `u`, and a text `t` of this length.
@@ -386,10 +387,10 @@ mod extended {
         server.wait_for_groups(groups).await;
         server.process.kill().unwrap();
 
-        let server = Server::start(&folder, Cap::Data(256), &["--auto-resume-queries=false"]).await;
+        let server = Server::start(&folder, Cap::Data(256), &[]).await;
         server.wait_for_state("v", TaskState::Aborted).await;
         let queries = server.http("GET /v1/queries HTTP/1.0\r\n\r\n").await;
-        assert!(queries.contains("then run RESUME QUERY"), "{queries}");
+        assert!(queries.contains("the query resumes when a node has room"), "{queries}");
         let error = server.select("SELECT COUNT(*) AS n FROM v").await.unwrap_err().to_string();
         assert!(error.contains(SHORTAGE) && error.contains("256 MiB (from RLIMIT_DATA)"), "{error}");
         server.assert_serves().await;

@@ -3,17 +3,17 @@
 use super::{Cap, Server, TIMEOUT, WIDE_PER_MIB, wide_view};
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Port, Store, eventually};
-use hstreamdb::TaskState;
+use hstreamdb::admin::TaskState;
 use tempfile::TempDir;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_view_that_a_restart_moves_to_a_small_node_returns_without_the_flag() {
+async fn a_view_that_a_restart_moves_to_a_small_node_returns_to_a_large_one() {
     const GROUPS: u64 = 64 * WIDE_PER_MIB;
     let (nats, folder) = (Nats::start(NatsOptions::for_nodes()).unwrap(), TempDir::new().unwrap());
     let (store, ports) = (Store::At(nats.store_url("moves")), [Port::keep(), Port::keep()]);
     let start = async |node: usize, seed: usize, mib: u64| {
         let flags = format!(
-            "--auto-resume-queries=false --server-id {} --internal-port {} --seed-nodes 127.0.0.1:{}",
+            "--server-id {} --internal-port {} --seed-nodes 127.0.0.1:{}",
             node + 1,
             ports[node].number(),
             ports[seed].number(),

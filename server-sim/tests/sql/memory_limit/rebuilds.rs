@@ -4,14 +4,14 @@ use super::{Cap, Server, TIMEOUT, WIDE, WIDE_PER_MIB};
 use crate::sql::lifecycle::shown;
 use crate::sql::tables::read_warnings;
 use hstream_testkit::eventually;
-use hstreamdb::TaskState;
+use hstreamdb::admin::TaskState;
 use serde_json::json;
 use tempfile::TempDir;
 
 /// Starves a view, shrinks its table, and restarts the view with a statement or by itself.
 async fn recovers(from: &str, restart: Option<&str>) {
-    let (folder, flag) = (TempDir::new().unwrap(), format!("--auto-resume-queries={}", restart.is_none()));
-    let mut server = Server::start(&folder, Cap::Flag(128), &[&flag]).await;
+    let folder = TempDir::new().unwrap();
+    let mut server = Server::start(&folder, Cap::Flag(128), &[]).await;
     for sql in [
         "CREATE TABLE big (u BIGINT PRIMARY KEY)",
         "CREATE STREAM s",
@@ -27,7 +27,7 @@ async fn recovers(from: &str, restart: Option<&str>) {
         server.append(part * 2 * WIDE_PER_MIB..(part + 1) * 2 * WIDE_PER_MIB, 0).await;
     }
     server.wait_for_state("v", TaskState::Aborted).await;
-    for sql in ["TRUNCATE big WITH (WAIT = TRUE)", "INSERT INTO big VALUES (7) WITH (WAIT = TRUE)"] {
+    for sql in ["TRUNCATE big", "INSERT INTO big VALUES (7)"] {
         server.run(sql).await;
     }
     if from == "big" {
@@ -38,7 +38,7 @@ async fn recovers(from: &str, restart: Option<&str>) {
         server.run("CREATE VIEW late AS SELECT u FROM v").await;
         assert_eq!(server.select("SELECT u FROM late").await.unwrap(), json!([{"u": 7}]));
         server.process.kill().unwrap();
-        server = Server::start(&folder, Cap::Flag(128), &[&flag]).await;
+        server = Server::start(&folder, Cap::Flag(128), &[]).await;
     }
     if let Some(sql) = restart {
         server.run(sql).await;

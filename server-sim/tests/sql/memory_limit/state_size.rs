@@ -2,7 +2,7 @@
 
 use super::{Cap, Server, TIMEOUT};
 use hstream_testkit::eventually;
-use hstreamdb::TaskState;
+use hstreamdb::admin::TaskState;
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -19,9 +19,10 @@ async fn tables_and_views_stop_at_the_state_size_and_continue_with_a_higher_one(
     server.run(&format!("CREATE VIEW piped AS SELECT u, {WIDE} AS w FROM t")).await;
     server.append(0..ROWS, 0).await;
     let keys = Vec::from_iter((0..ROWS).map(|key| format!("({key})"))).join(", ");
-    server.run(&format!("INSERT INTO t (u) VALUES {keys} WITH (WAIT = TRUE)")).await;
+    server.run(&format!("INSERT INTO t (u) VALUES {keys}")).await;
 
-    let refusal = async || server.client.execute_query("INSERT INTO t (u) VALUES (0)").await.err();
+    let refusal =
+        async || server.client.execute("INSERT INTO t (u) VALUES (0) WITH (WAIT = FALSE)", ()).await.err();
     let error = eventually("the table is full", TIMEOUT, refusal).await.to_string();
     assert!(error.contains("16 MiB") && error.contains("--max-state-size"), "{error}");
     for view in ["grouped", "piped"] {
@@ -31,7 +32,7 @@ async fn tables_and_views_stop_at_the_state_size_and_continue_with_a_higher_one(
 
     let server = Server::start(&folder, Cap::None, &[]).await;
     let insert = format!("INSERT INTO t (u) VALUES ({ROWS})");
-    eventually("the table grows", TIMEOUT, async || server.client.execute_query(&insert).await.ok()).await;
+    eventually("the table grows", TIMEOUT, async || server.client.execute(&insert, ()).await.ok()).await;
     for (view, rows) in [("grouped", ROWS), ("piped", ROWS + 1)] {
         server.run(&format!("RESUME QUERY {view}")).await;
         let count = format!("SELECT COUNT(*) AS n FROM {view}");
@@ -58,7 +59,7 @@ async fn a_view_that_was_too_large_continues_from_the_remaining_rows() {
         let error = server.select(&format!("SELECT u FROM {view}")).await.unwrap_err().to_string();
         assert!(error.contains(advice) && error.contains("DISCARD") == (advice == discard), "{error}");
     }
-    server.run("DELETE FROM big WHERE u > 0 WITH (WAIT = TRUE)").await;
+    server.run("DELETE FROM big WHERE u > 0").await;
     for (view, _, advice) in views {
         server.run(advice).await;
         assert_eq!(server.select(&format!("SELECT u FROM {view}")).await.unwrap(), json!([{"u": 0}]));

@@ -46,7 +46,7 @@ class Answers(unittest.IsolatedAsyncioTestCase):
         await self.not_found(client.get_query("q"), 400, "q")
         spaced = await client.create_query("q2", SQL, namespace="team_")
         self.assertEqual((spaced.sources, spaced.result), (["team_trips"], "team_cities"))
-        self.assertEqual(await client.execute_query("SHOW STREAMS;"), [{"explain": "plan of SHOW STREAMS;"}])
+        self.assertEqual(await client.execute("SHOW STREAMS;"), [{"explain": "plan of SHOW STREAMS;"}])
         self.assertEqual(await client.parse_sql("SELECT * FROM cities"), "cities")
 
     async def test_views(self):
@@ -55,11 +55,8 @@ class Answers(unittest.IsolatedAsyncioTestCase):
         expected = hstreamdb.View("cities", "running", CREATED * 1000, SQL, ["city", "n"], "q")
         self.assertEqual(await client.list_views(), [expected])
         self.assertEqual(await client.get_view("cities"), expected)
-        (row,) = await client.execute_view_query("SELECT * FROM cities;")
         # Too large for a float.
-        self.assertEqual(hstreamdb.plain_row(row), {"city": "Ulm", "n": 9007199254740993})
-        rows = await client.execute_view_query("SELECT * FROM cities;", namespace="team_")
-        self.assertEqual(rows, [{"namespace": "team_"}])
+        self.assertEqual(await client.execute("SELECT * FROM cities;"), [{"city": "Ulm", "n": 9007199254740993}])
         await client.delete_view("cities")
         await client.delete_view("cities", ignore_missing=True)
         await self.not_found(client.delete_view("cities"), 400, "cities")

@@ -1,11 +1,9 @@
 //! Sample values for every kind of argument.
 
 use anyhow::{Result, bail};
-use hstreamdb::{
-    Stat,
-    bindings::{
-        ArgumentKind, CallSpec, OptionKind, OptionScope, OptionSpec, Shape, StructSpec, option_table,
-    },
+use hstreamdb::admin::Stat;
+use hstreamdb::bindings::{
+    ArgumentKind, CallSpec, OptionKind, OptionScope, OptionSpec, Shape, StructSpec, option_table,
 };
 use serde_json::{Map, Value, json};
 
@@ -38,7 +36,6 @@ fn value(kind: ArgumentKind, name: &str, node: &str) -> Result<Value> {
         ArgumentKind::Seconds => json!([60]),
         ArgumentKind::Node => node.into(),
         ArgumentKind::Json => json!({ "a": [1, 0.5, "é", null, { "b": true }] }),
-        ArgumentKind::Parameters => json!([text(name)]),
         ArgumentKind::Options(scope) => options(scope),
         ArgumentKind::Struct(spec) => described(spec)?,
         other => bail!("there is no sample of {other:?}"),
@@ -59,7 +56,6 @@ fn options(scope: OptionScope) -> Value {
         OptionKind::Integer { min, max } => 7.clamp(min, max).into(),
         OptionKind::Number => 1.5.into(),
         OptionKind::Choice(words) => words.last().copied().into(),
-        OptionKind::TextList => json!([text(row.name)]),
         OptionKind::TextMap => json!({ "a": text(row.name) }),
         OptionKind::Text | OptionKind::Bytes if row.name == "from" => "latest".into(),
         OptionKind::Text | OptionKind::Bytes => text(row.name),

@@ -24,6 +24,7 @@ use tonic::{
     body::Body,
     codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder},
     codegen::{BoxFuture, http},
+    metadata::MetadataValue,
     server::Grpc,
 };
 
@@ -119,18 +120,8 @@ impl Shared {
         request: Request<DynamicMessage>,
     ) -> Result<Response<DynamicMessage>, Status> {
         let mut response = Response::new(self.message(&method.output, request.get_ref()));
-        let capabilities = [
-            metadata::CAPABILITY_SUBSCRIPTION_POLICY,
-            metadata::CAPABILITY_WORK_QUEUES,
-            metadata::CAPABILITY_SESSION_LEASES,
-            metadata::CAPABILITY_HOLDS,
-            metadata::CAPABILITY_ANNOTATED_APPENDS,
-            metadata::CAPABILITY_EDITION_2027,
-        ];
-        let capabilities = capabilities.join(",").parse();
-        response
-            .metadata_mut()
-            .insert(metadata::CAPABILITIES, capabilities.map_err(|_| Status::internal("a capability"))?);
+        let capabilities = MetadataValue::from_static(metadata::CAPABILITY_EDITION_2028);
+        response.metadata_mut().insert(metadata::CAPABILITIES, capabilities);
         let is_probe = method.name == PROBE && request.get_ref().fields().next().is_none();
         if method.name == DISCOVERY || is_probe {
             return Ok(response);

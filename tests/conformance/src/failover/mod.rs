@@ -22,7 +22,7 @@ use faults::Plan;
 use futures::future::{join_all, try_join_all};
 use hstream_server::local_cluster::TestCluster;
 use hstream_testkit::history::{Event, History, Summary};
-use hstreamdb::{Client, StartFrom, StreamOptions, SubscriptionOptions};
+use hstreamdb::{Client, StreamOptions, SubscriptionOptions};
 use load::{Appending, Clock, Consuming, Load, Phase};
 use std::{
     sync::Arc,
@@ -32,13 +32,6 @@ use stream::{SETTLE_TIMEOUT, SHARDS, STREAM, read_all, subscription};
 use timeline::Timeline;
 use tokio::sync::watch;
 use witness::Witness;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `RecoveryTimes`")]
-pub type Figures = RecoveryTimes;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `FailureMode`")]
-pub type Way = FailureMode;
 
 /// Maximum wait for lagging consumers before a fault, so that most faults start from a steady state.
 const CATCH_UP: Duration = Duration::from_secs(5);
@@ -90,7 +83,7 @@ pub async fn run(settings: &Settings) -> Result<Report> {
     let names: Vec<String> = settings.languages.iter().map(|language| language.language.clone()).collect();
     for name in names.iter().map(String::as_str).chain([witness::NAME]) {
         // If a client does not close gracefully, its unacknowledged records are redelivered after the ack timeout.
-        let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(20);
+        let options = SubscriptionOptions::new().ack_timeout_secs(20);
         direct.create_subscription(&subscription(name), STREAM, options).await?;
     }
     let keys = Arc::new(load::keys(&direct, STREAM).await?);

@@ -4,7 +4,7 @@
 use super::Gateway;
 use anyhow::{Context as _, Result, ensure};
 use hstream_testkit::{Port, ServerOptions, ServerProcess};
-use hstreamdb::{Client, Record, StartFrom, StreamOptions, SubscriptionOptions};
+use hstreamdb::{Client, Record, StreamOptions, SubscriptionOptions};
 use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
@@ -48,7 +48,7 @@ pub async fn run(gateway: &Gateway, limit: Limit) -> Result<()> {
     let nginx = gateway.clone().with(limit.directive, limit.value)?.start(port)?;
     let client = Client::connect(&Gateway::url(port)).await?;
     client.create_stream("s", StreamOptions::new()).await?;
-    client.create_subscription("sub", "s", SubscriptionOptions::new().offset(StartFrom::Earliest)).await?;
+    client.create_subscription("sub", "s", SubscriptionOptions::new()).await?;
     let producer = client.producer("s").build().await?;
     let consumer = client.consumer("sub").start().await?;
     let reader = client.stream_reader("s").open().await?;

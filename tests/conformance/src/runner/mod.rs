@@ -10,7 +10,8 @@ use crate::{
 use anyhow::{Context as _, Result, ensure};
 use futures::future::BoxFuture;
 use hstream_testkit::{Fault, HANG_TIMEOUT};
-use hstreamdb_proto::api::{AdminCommandRequest, ListShardsRequest, h_stream_api_client::HStreamApiClient};
+use hstreamdb::{Client, Offset};
+use hstreamdb_proto::api::{ListShardsRequest, h_stream_api_client::HStreamApiClient};
 use serde_json::{Map, Value, json};
 use std::{
     collections::HashMap,
@@ -164,10 +165,10 @@ impl Run {
             }
             Step::CheckRouting {} => self.check_routing().await?,
             Step::Fault { fault } => self.deployment.proxy()?.set(*fault),
-            Step::Operator { command } => {
-                let url = self.deployment.proxy()?.url().replace("hstream://", "http://");
-                let mut proxy = HStreamApiClient::connect(url).await?;
-                proxy.send_admin_command(AdminCommandRequest { command: command.clone() }).await?;
+            Step::Rewind {} => {
+                let operator = Client::builder().url(self.deployment.proxy()?.url()).connect().await?;
+                operator.seek_subscription(SUBSCRIPTION, Offset::Earliest, true).await?;
+                operator.close(HANG_TIMEOUT).await?;
             }
             Step::CutConnections {} => self.deployment.proxy()?.cut_connections(),
             Step::AnnounceStranger { records } => self.announce_other_cluster(*records).await?,
@@ -282,12 +283,7 @@ impl Run {
     }
 
     async fn subscribe(&mut self, options: &Map<String, Value>) -> Result<()> {
-        let mut all = Map::from_iter([
-            ("offset".to_owned(), json!("earliest")),
-            ("ack_timeout_secs".to_owned(), json!(600)),
-        ]);
-        all.extend(options.clone());
-        let arguments = json!({ "subscription": SUBSCRIPTION, "stream": STREAM, "options": all });
+        let arguments = json!({ "subscription": SUBSCRIPTION, "stream": STREAM, "options": options });
         self.adapter.manage("create_subscription", &arguments).await.map(drop)
     }
 

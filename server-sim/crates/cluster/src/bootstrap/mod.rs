@@ -149,7 +149,3 @@ pub fn extra_delay() -> Duration {
     let given = std::env::var(EXTRA_DELAY).ok().and_then(|text| text.trim().parse().ok());
     Duration::from_millis(given.unwrap_or_default())
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NodeAddress`")]
-pub type Place = NodeAddress;

@@ -31,11 +31,3 @@ pub use refusal::Refusal;
 pub use runtime::{Gossip, GossipMeter, GossipStart};
 pub use service::{FetchStream, ForwardedCalls, InternalService};
 pub use stats::GossipStats;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ForwardedCalls`")]
-pub use ForwardedCalls as CallsForOthers;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `FetchStream`")]
-pub type Fetched = FetchStream;

@@ -7,22 +7,21 @@ mod address;
 mod connector;
 mod datagrams;
 pub mod descriptors;
-#[doc(hidden)]
-pub mod internal;
 mod listener;
 mod peer;
 mod socket;
 mod switch;
 #[cfg(test)]
 mod tests;
+mod transport;
 
 pub use connector::Connector;
 pub use datagrams::Datagrams;
 pub use listener::Listener;
 pub use peer::Peer;
 pub use socket::Socket;
+pub use transport::{NodeStream, NodeTransport};
 
-use internal::NodeTransport;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -57,7 +57,6 @@ impl Socket {
     ///
     /// # Errors
     /// Returns any I/O error from the operating system.
-    #[doc(hidden)]
     pub fn set_keepalive(&self, interval: Duration) -> io::Result<()> {
         let keepalive = TcpKeepalive::new().with_time(interval).with_interval(interval);
         self.stream.as_ref().map_or(Ok(()), |stream| SockRef::from(stream).set_tcp_keepalive(&keepalive))

@@ -62,7 +62,3 @@ pub use term::Term;
 
 #[cfg(test)]
 mod tests;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ResourceHandler`")]
-pub use ResourceHandler as Keeper;

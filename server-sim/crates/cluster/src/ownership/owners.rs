@@ -142,16 +142,8 @@ impl Ownership {
         self.shared.as_ref()?.state.leases.process(node)
     }
 
-    /// Whether the cluster has one of the [`Members::older_nodes`].
-    pub fn have_earlier_release(&self) -> bool {
-        self.shared
-            .as_ref()
-            .is_some_and(|shared| shared.state.members.borrow().older_nodes().next().is_some())
-    }
-
-    /// Internal. Checks that all present nodes have these features. Call it before you store a definition that needs
+    /// Checks that all present nodes have these features. Call it before you store a definition that needs
     /// them.
-    #[doc(hidden)]
     pub fn check_features(&self, needed: &FeatureNames) -> Result<(), Shortfall> {
         let Some(SharedOwnership { state, .. }) = &self.shared else {
             return self.check_own_features(needed);
@@ -159,9 +151,8 @@ impl Ownership {
         state.shortfall(needed, self.present().iter().map(|present| present.node)).map_or(Ok(()), Err)
     }
 
-    /// Internal. Checks that this node has these features. It owns a resource in spite of a shortfall if no other node
+    /// Checks that this node has these features. It owns a resource in spite of a shortfall if no other node
     /// is fitter.
-    #[doc(hidden)]
     pub fn check_own_features(&self, needed: &FeatureNames) -> Result<(), Shortfall> {
         Shortfall::find(needed, [self.me()], |_, feature| self.session.features.contains(feature))
             .map_or(Ok(()), Err)

@@ -34,26 +34,22 @@ pub trait ResourceHandler: Send + Sync + fmt::Debug + 'static {
         Fitness::Serves
     }
 
-    /// Internal. Returns the features that a node needs in order to serve a resource, which need not exist.
-    #[doc(hidden)]
+    /// Returns the features that a node needs in order to serve a resource, which need not exist.
     fn needed_features(&self, _id: &str) -> FeatureNames {
         FeatureNames::new()
     }
 
-    /// Internal. Returns the memory that a node has left for resources of this kind, if the node has published it.
-    #[doc(hidden)]
+    /// Returns the memory that a node has left for resources of this kind, if the node has published it.
     fn free_bytes(&self, _node: Candidate) -> Option<u64> {
         None
     }
 
-    /// Internal. Returns the memory that a node must have left to receive a resource, which need not exist.
-    #[doc(hidden)]
+    /// Returns the memory that a node must have left to receive a resource, which need not exist.
     fn needed_bytes(&self, _id: &str) -> u64 {
         0
     }
 
-    /// Internal. Whether a resource lacks memory on this node, and should move to a node that has enough.
-    #[doc(hidden)]
+    /// Whether a resource lacks memory on this node, and should move to a node that has enough.
     fn lacks_memory(&self, _id: &str) -> bool {
         false
     }

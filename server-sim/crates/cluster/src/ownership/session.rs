@@ -85,8 +85,7 @@ impl Session {
         Session::begin_with(start, FeatureNames::new()).await
     }
 
-    /// Internal. Like [`Session::begin`], for a node that has these features.
-    #[doc(hidden)]
+    /// Like [`Session::begin`], for a node that has these features.
     pub async fn begin_with(start: SessionStart, features: FeatureNames) -> Result<Session, BeginError> {
         check_free(&start).await?;
         let (term, held) = take(&start, &features).await?;
@@ -124,8 +123,7 @@ impl Session {
         Session::exclusive_with(node, FeatureNames::new())
     }
 
-    /// Internal. Like [`Session::exclusive`], for a node that has these features.
-    #[doc(hidden)]
+    /// Like [`Session::exclusive`], for a node that has these features.
     pub fn exclusive_with(node: NodeId, features: FeatureNames) -> Session {
         let (_, terms) = watch::channel(Term::endless(now_ms()));
         Session { node, features, terms, others: Arc::default(), renewal: None }

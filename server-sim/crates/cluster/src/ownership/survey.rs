@@ -4,20 +4,11 @@ use super::lease::{LEASE_PREFIX, LeaseRecord};
 use crate::NodeId;
 use crate::releases::{OlderNode, is_too_old};
 use hstream_store::{MetaStore, StoreError};
-use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Key prefix of the capabilities that nodes of 0.6 and 0.7 publish. Their leases have no version.
-const CAPABILITIES: &str = "query/node/";
-
-/// The fields of such an entry that tell the two releases apart.
-#[derive(Deserialize)]
-struct Capabilities {
-    session: u64,
-    #[serde(default)]
-    shared_subscriptions: bool,
-}
+/// The version of a node whose lease has none.
+const UNVERSIONED: &str = "0.7.0 or earlier";
 
 type HeldLeases = BTreeMap<NodeId, LeaseRecord>;
 
@@ -43,17 +34,16 @@ pub async fn renewed_by_others(
 ///
 /// # Errors
 /// Returns any error from the store.
-#[doc(hidden)]
 pub async fn running_older_node(
     meta: &dyn MetaStore,
     me: NodeId,
     lease: Duration,
 ) -> Result<Option<OlderNode>, StoreError> {
     let held = held_by_others(meta, me).await?;
-    if first_older(meta, &held).await?.is_none() {
+    if first_older(&held).is_none() {
         return Ok(None);
     }
-    first_older(meta, &renewed_since(meta, me, lease, &held).await?).await
+    Ok(first_older(&renewed_since(meta, me, lease, &held).await?))
 }
 
 async fn held_by_others(meta: &dyn MetaStore, me: NodeId) -> Result<HeldLeases, StoreError> {
@@ -79,31 +69,13 @@ async fn renewed_since(
     Ok(held)
 }
 
-async fn first_older(meta: &dyn MetaStore, held: &HeldLeases) -> Result<Option<OlderNode>, StoreError> {
-    for (&id, record) in held {
-        let version = version_of(meta, id, record).await?;
-        if is_too_old(version) {
-            return Ok(Some(OlderNode { id, address: record.address.clone(), version: version.to_owned() }));
-        }
-    }
-    Ok(None)
-}
-
-/// Returns the version of a lease's holder.
-async fn version_of<'a>(
-    meta: &dyn MetaStore,
-    node: NodeId,
-    record: &'a LeaseRecord,
-) -> Result<&'a str, StoreError> {
-    if let Some(version) = &record.version {
-        return Ok(version);
-    }
-    // Call keys and capabilities both came with 0.6 Views.
-    if record.call_key.is_none() {
-        return Ok("0.6.0 or earlier");
-    }
-    let entry = meta.get(&format!("{CAPABILITIES}{node}")).await?;
-    let entry = entry.and_then(|found| serde_json::from_slice::<Capabilities>(&found.value).ok());
-    let entry = entry.filter(|entry| entry.session == record.generation);
-    Ok(entry.map_or("0.7.0 or earlier", |entry| if entry.shared_subscriptions { "0.7.0" } else { "0.6.0" }))
+fn first_older(held: &HeldLeases) -> Option<OlderNode> {
+    held.iter().find_map(|(&id, record)| {
+        let version = record.version.as_deref().unwrap_or(UNVERSIONED);
+        is_too_old(version).then(|| OlderNode {
+            id,
+            address: record.address.clone(),
+            version: version.to_owned(),
+        })
+    })
 }

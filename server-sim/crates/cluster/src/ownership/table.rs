@@ -3,14 +3,14 @@
 use super::record::OwnerRecord;
 use super::resource::{Kind, Resource};
 use crate::NodeId;
-use hstream_store::{Mirror, StoreError, Versioned};
+use hstream_store::{MirrorState, StoreError, Versioned};
 use std::collections::BTreeMap;
 
 /// All owner records, with their versions.
 #[derive(Debug, Default)]
 pub(super) struct Table(BTreeMap<Resource, (OwnerRecord, u64)>);
 
-impl Mirror for Table {
+impl MirrorState for Table {
     type Error = StoreError;
 
     /// Skips an undecodable record, so that the other resources stay available.

@@ -35,15 +35,3 @@ pub use records::MAX_RECORDS;
 pub use settings::GossipSettings;
 pub use stats::SwimStats;
 pub use timer::TimerToken;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NodeMetadata`")]
-pub type Description = NodeMetadata;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `NodeMetadataTooLong`")]
-pub type DescriptionTooLong = NodeMetadataTooLong;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_NODE_METADATA_BYTES`")]
-pub const MAX_DESCRIPTION: usize = MAX_NODE_METADATA_BYTES;

@@ -79,7 +79,6 @@ pub async fn check(
 ///
 /// # Errors
 /// As [`check`].
-#[doc(hidden)]
 pub async fn check_with_catalog(
     launcher: &Launcher,
     program: &Program,

@@ -10,7 +10,6 @@ use serde_json::Value;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
-#[doc(hidden)]
 pub struct Extension {
     /// Whether the SPEC has the field at all.
     declared: bool,

@@ -39,9 +39,6 @@ pub mod state;
 pub mod states;
 pub mod stream_name;
 pub mod tally;
-#[doc(hidden)]
-#[deprecated(note = "renamed to `StateUsability`")]
-pub type Worth = StateUsability;
 
 #[cfg(test)]
 mod tests;

@@ -40,7 +40,7 @@ impl Spec {
     }
 }
 
-/// A specification and the extension that it declares. They are separate because [`Spec`] is released API.
+/// A specification and the extension that it declares.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Description {
     pub spec: Spec,

@@ -226,7 +226,3 @@ fn worth(blob: Option<&Bytes>) -> StateUsability {
         Some(Ok(())) => StateUsability::Empty,
     }
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `StateUsability`")]
-pub type Worth = StateUsability;

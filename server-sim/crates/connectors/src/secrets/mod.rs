@@ -342,9 +342,5 @@ fn in_urls(text: &str, found: &mut BTreeSet<String>) {
     }
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `SecretPaths`")]
-pub type SecretPlaces = SecretPaths;
-
 #[cfg(test)]
 mod tests;

@@ -62,37 +62,27 @@ pub struct Settings {
     /// Sinks: the limit after which the program is restarted.
     pub rotate_after: WorkLimit,
     /// Sinks: whether the streams keep their records until the destination has confirmed them. Default: false.
-    #[doc(hidden)]
     pub hold_records: bool,
     /// Sinks: the capture source whose tables are mirrored, in place of streams.
-    #[doc(hidden)]
     pub source: Option<String>,
     /// Sinks: whether the destination stores the position with the rows. Default: only with `source`.
-    #[doc(hidden)]
     pub keep_position: bool,
     /// Sinks of a view: whether a new sink may delete the rows that its table has. Default: true.
-    #[doc(hidden)]
     pub replace_rows: bool,
     /// Sinks of a view: whether the rows that leave the view stay in the destination. Default: false.
-    #[doc(hidden)]
     pub keep_deleted_rows: bool,
     /// Sinks of streams: whether records get a field with their attributes. Default: false.
-    #[doc(hidden)]
     pub export_attributes: bool,
     /// Sinks of streams: whether the records are rows or changes.
-    #[doc(hidden)]
     pub input: Input,
     /// Capture sources and their sinks: the reaction to a bad row or table. The default depends on the connector.
-    #[doc(hidden)]
     pub on_table_error: Option<OnTableError>,
     /// Sources: whether a complete read of a full-refresh stream deletes the keys that it lacks. Default: false.
-    #[doc(hidden)]
     pub delete_missing_rows: bool,
 }
 
 /// The reaction to a row or table that cannot be copied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum OnTableError {
     /// The connector fails.
     Fail,
@@ -442,7 +432,6 @@ impl Settings {
     }
 
     /// Returns whether a source may write records to a stream.
-    #[doc(hidden)]
     pub fn writes(&self, stream: &str) -> bool {
         self.stream.as_ref().map_or_else(|| stream.starts_with(&self.prefix), |own| own == stream)
     }
@@ -544,10 +533,6 @@ fn is_stream(key: &str, name: &str) -> Result<(), String> {
         other => format!("{key:?}: {other}"),
     })
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `WorkLimit`")]
-pub type Portion = WorkLimit;
 
 #[cfg(test)]
 mod tests;

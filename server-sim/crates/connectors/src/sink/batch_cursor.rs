@@ -2,8 +2,7 @@
 
 use super::pending_states::ShardOffset;
 use bytes::Bytes;
-use hstream_records::decoder;
-use hstream_records::internal::is_continued;
+use hstream_records::{decoder, is_continued};
 use hstream_store::{Lsn, ShardId, StoredBatch};
 
 /// A decoded batch and the index of its next record.

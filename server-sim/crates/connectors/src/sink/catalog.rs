@@ -11,7 +11,7 @@ use crate::definition::Definition;
 use crate::run::Failure;
 use crate::settings::{OnTableError, Settings};
 use crate::source_schemas::SourceSchemas;
-use hstream_records::internal::SchemaKind;
+use hstream_records::SchemaKind;
 use hstreamdb_proto::change::field::{ORDER, RECORD_ID};
 use hstreamdb_proto::change::payload::Input;
 use serde_json::json;

@@ -2,7 +2,7 @@
 
 use crate::view_feed::Conformer;
 use bytes::Bytes;
-use hstream_records::internal::{Schema, SchemaColumn};
+use hstream_records::{Schema, SchemaColumn};
 use serde_json::{Value, json};
 use std::fmt;
 use std::sync::Arc;

@@ -18,7 +18,7 @@ use super::waits::Wait;
 use crate::run::{Failure, Run};
 use crate::source_schemas::{are_wrapped, hint_subject};
 use crate::task_log::Level;
-use hstream_records::followers::{BULK_READ_LIMITS, SAMPLE_READ_LIMITS, TailEvent, Tailer};
+use hstream_records::tailer::{BULK_READ_LIMITS, SAMPLE_READ_LIMITS, TailEvent, Tailer};
 use hstream_store::{LogStore, ReadLimits};
 use hstream_task::Activity;
 use hstreamdb_proto::change::payload::Input;

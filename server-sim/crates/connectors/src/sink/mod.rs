@@ -86,10 +86,6 @@ use std::sync::Arc;
 use stream_context::{SinkContext, StreamContext};
 use tokio::task::JoinSet;
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_STREAMS`")]
-pub const MOST_STREAMS: usize = MAX_STREAMS;
-
 /// Delivers the connector's streams until the run is stopped. Restarts a process when it reaches
 /// its rotation limit.
 ///

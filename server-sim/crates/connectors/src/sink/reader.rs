@@ -2,8 +2,8 @@
 
 use super::batch_cursor::BatchCursor;
 use super::time_order::TimeOrder;
-use hstream_records::internal::{MemoryPool, ReadMemory, read_bytes};
 use hstream_records::tailer::{TailEvent, Tailer};
+use hstream_records::{MemoryPool, ReadMemory, read_bytes};
 use hstream_store::{Result, memory};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;

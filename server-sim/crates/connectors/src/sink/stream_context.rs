@@ -18,7 +18,7 @@ use crate::run::{Failure, Run};
 use crate::source_schemas::SourceSchemas;
 use crate::task_log::Level;
 use bytes::Bytes;
-use hstream_records::internal::{Schema, SchemaKind};
+use hstream_records::{Schema, SchemaKind};
 use hstream_store::{Gap, GapKind, Lsn, ShardId, StoreError};
 use hstream_streams::stream::Stream;
 use hstreamdb_proto::api::RecordId;

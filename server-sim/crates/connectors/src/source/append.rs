@@ -2,7 +2,7 @@
 
 use crate::run::{Failure, Run};
 use hstream_cluster::ownership::Claim;
-use hstream_records::lanes::{ReadyBatch, ShardBatcher, ShardQueueId};
+use hstream_records::shard_batcher::{ReadyBatch, ShardBatcher, ShardQueueId};
 use hstream_store::append_time::MAX_CLOCK_SKEW_MS;
 use hstream_store::{Appended, LogStore, Lsn, NewBatch, Retry, ShardId, StampError, StoreError, now_ms};
 use hstream_streams::stream::Stream;

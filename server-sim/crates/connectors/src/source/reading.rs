@@ -24,7 +24,7 @@ use crate::task_log::Level;
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::OptionFuture;
-use hstream_records::lanes::TooLarge;
+use hstream_records::shard_batcher::TooLarge;
 use memchr::memmem;
 use std::fmt::Write as _;
 

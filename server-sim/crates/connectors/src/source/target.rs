@@ -7,7 +7,7 @@ use crate::airbyte::{
 use crate::run::{Failure, Run};
 use crate::settings::Settings;
 use hstream_records::encoder::{Header, NewRecord};
-use hstream_records::lanes::{ShardBatcher, ShardQueueId, TooLarge};
+use hstream_records::shard_batcher::{ShardBatcher, ShardQueueId, TooLarge};
 use hstream_store::{ShardId, concurrently};
 use hstream_streams::error::Class;
 use hstream_streams::stream::{NewStream, Stream, Streams};

@@ -3,7 +3,7 @@
 //! The escape is part of the stored text. It therefore passes through queries, and protects readers of every release.
 
 use crate::view_feed::CHANGE_COLUMN;
-use hstream_records::internal::{Schema, SchemaKind};
+use hstream_records::{Schema, SchemaKind};
 use hstreamdb_proto::change::field::{DELETED_AT, KEY, ORDER, UNCHANGED, VALUE};
 use serde::de::{Deserializer as _, IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;

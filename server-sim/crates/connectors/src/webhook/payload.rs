@@ -1,6 +1,7 @@
 //! Converts the body of a request to the payload of a record.
 
 use encoding_rs::{Encoding, UTF_8};
+use hstreamdb_proto::parse::encoding;
 use percent_encoding::percent_decode;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -34,11 +35,9 @@ impl<'a> Payload<'a> {
         let charset = parameters.into_iter().find(|(name, _)| name.eq_ignore_ascii_case("charset"));
         let charset = charset.map(|(_, label)| label.trim_matches('"').as_bytes());
         if kind == "application/json" || kind.ends_with("+json") {
-            // JSON is UTF-8, and many senders name another charset by mistake.
-            let text = match hstreamdb_proto::parse::encoding::decode(body) {
-                Ok(text) => text,
-                Err(_) => decode(body, charset)?,
-            };
+            // JSON is UTF-8. Many senders name another charset by mistake, which would alter the text.
+            let text = encoding::decode_as(body, UTF_8)
+                .map_err(|reason| format!("the body is not JSON: {reason}; send it as UTF-8"))?;
             return match serde_json::from_str::<IgnoredAny>(&text) {
                 Ok(_) => Ok(Payload::Json(text)),
                 Err(error) => Err(format!(
@@ -148,7 +147,6 @@ mod tests {
         for (kind, body, expected) in [
             ("application/json", exact.as_bytes(), exact),
             ("application/cloudevents+json; charset=latin1", "{\"a\":\"ü\"}".as_bytes(), "{\"a\":\"ü\"}"),
-            ("application/json; charset=latin1", b"{\"a\":\"\xfc\"}", "{\"a\":\"ü\"}"),
             ("Application/JSON", b"\xef\xbb\xbf[1]", "[1]"),
             ("", exact.as_bytes(), exact),
             (FORM, br#"{"a": "1+1=%32"}"#, r#"{"a": "1+1=%32"}"#),
@@ -183,6 +181,8 @@ mod tests {
             ("application/json", &b"{\"a\": }"[..], "line 1, column 7"),
             ("application/json", b"{} {}", "not valid JSON"),
             ("application/json", b"", "not valid JSON"),
+            ("application/json; charset=latin1", b"{\"a\":\"\xfc\"}", "not in UTF-8; send it as UTF-8"),
+            ("application/json", b"{\0}\0", "without a byte-order mark; send it as UTF-8"),
             (FORM, b"a=%FC", "not valid UTF-8"),
             (FORM, b"a=1&_charset_=klingon", "charset of the body is unknown"),
             (FORM, long.as_bytes(), "more than 10000 fields"),

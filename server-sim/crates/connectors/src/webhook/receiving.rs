@@ -75,7 +75,6 @@ impl Connectors {
     ///
     /// # Errors
     /// [`Refusal`]. After [`Refusal::Unavailable`], the record may have been stored.
-    #[doc(hidden)]
     pub async fn receive_webhook(&self, name: &str, request: Request<'_>) -> Result<Receipt, Refusal> {
         let definition = self.find_webhook(name).await.inspect_err(|_| imitate(request.body))?;
         let counter = counter(&self.context, &definition);
@@ -102,7 +101,6 @@ impl Connectors {
     /// Reports a request that was refused before its body was read, and so without a check of its signature.
     ///
     /// `is_final` tells that the same request would be refused again.
-    #[doc(hidden)]
     pub fn report_unread_webhook(&self, name: &str, why: String, is_final: bool) {
         let Some(definition) = self.known_webhook(name) else { return };
         if is_final {
@@ -116,7 +114,6 @@ impl Connectors {
     ///
     /// # Errors
     /// [`Refusal::Unauthenticated`] unless the request has the webhook's `verify_token`.
-    #[doc(hidden)]
     pub async fn verify_webhook(&self, name: &str, query: &str) -> Result<Receipt, Refusal> {
         #[derive(Deserialize)]
         struct Verification {

@@ -58,7 +58,3 @@ pub use progress::Progress;
 pub use restore::{Report, Restore, Restored};
 pub use source::{Backup, SnapshotPoint};
 pub use survey::Survey;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `SnapshotPoint`")]
-pub type Moment = SnapshotPoint;

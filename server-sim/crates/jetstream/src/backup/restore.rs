@@ -94,7 +94,6 @@ impl Restore {
     }
 
     /// Returns the shards that lack records, according to the manifest or the files.
-    #[doc(hidden)]
     pub fn incomplete_shards(&self) -> BTreeSet<ShardId> {
         let mut shards = match &self.verified {
             Verified::Nats(backup) => backup.unreported.clone(),
@@ -105,7 +104,6 @@ impl Restore {
     }
 
     /// Whether the backup lacks records of which its command did not warn.
-    #[doc(hidden)]
     pub fn has_unreported_gaps(&self) -> bool {
         matches!(&self.verified, Verified::Nats(backup) if !backup.unreported.is_empty())
     }
@@ -114,7 +112,6 @@ impl Restore {
     ///
     /// # Errors
     /// [`BackupError`] if their file has changed since the check.
-    #[doc(hidden)]
     pub fn metadata(&self) -> Result<Vec<(String, Bytes)>, BackupError> {
         if let Verified::Embedded(export) = &self.verified {
             return Ok(export.values());

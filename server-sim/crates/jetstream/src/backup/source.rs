@@ -51,7 +51,6 @@ pub struct SnapshotPoint {
 
 impl SnapshotPoint {
     /// Returns the copy of the metadata.
-    #[doc(hidden)]
     pub fn metadata(&self) -> &[(String, Versioned)] {
         &self.metadata
     }
@@ -171,20 +170,17 @@ impl Backup {
     }
 
     /// After [`Backup::complete`], returns the shards with records that were unreachable or that no replica has.
-    #[doc(hidden)]
     pub fn incomplete_shards(&self) -> BTreeSet<ShardId> {
         let damaged = self.parts.values().flat_map(|copy| &copy.audit.incomplete);
         damaged.chain(self.skipped.values().flatten()).copied().collect()
     }
 
     /// Sets the names of their streams for the manifest.
-    #[doc(hidden)]
     pub fn set_incomplete_streams(&mut self, names: Vec<String>) {
         self.incomplete_streams = names;
     }
 
     /// Returns the NATS streams of which one replica omitted messages that another one had.
-    #[doc(hidden)]
     pub fn repaired_streams(&self) -> Vec<&str> {
         self.parts.values().filter(|copy| copy.was_repaired).map(StreamCopy::stream_name).collect()
     }

@@ -12,7 +12,8 @@ use super::shard_ranges::{Listed, ShardRange, decode, encode, ranges, runs};
 use super::shard_state::ShardState;
 use bytes::Bytes;
 use hstream_store::{
-    Expect, MetaMirror, MetaStore, Mirror, Result, ShardId, ShardSpec, StoreError, Versioned, concurrently,
+    Expect, MetaMirror, MetaStore, MirrorState, Result, ShardId, ShardSpec, StoreError, Versioned,
+    concurrently,
 };
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -193,7 +194,7 @@ impl ShardDirectory {
     }
 }
 
-impl Mirror for ShardDirectory {
+impl MirrorState for ShardDirectory {
     type Error = StoreError;
 
     fn apply(&mut self, key: &str, value: Option<&Versioned>) -> Result<()> {

@@ -89,9 +89,9 @@ impl Ended {
 
 impl SessionState {
     /// Starts a session with all parameters of its startup message.
-    pub(crate) fn new(parameters: &[(&str, &str)], start: crate::SessionStart) -> Result<SessionState> {
+    pub(crate) fn new(parameters: &[(&str, &str)]) -> Result<SessionState> {
         let mut notices = Vec::new();
-        let initial = Settings::at_startup(parameters, start, &mut notices)?;
+        let initial = Settings::at_startup(parameters, &mut notices)?;
         Ok(SessionState {
             block: Block::None,
             current: Snapshot::new(&initial),
@@ -269,7 +269,7 @@ impl SessionState {
     pub(crate) fn set_config(&mut self, name: &str, value: Option<&str>, is_local: bool) -> Result<()> {
         let Snapshot { settings, lasting, .. } = &mut self.current;
         settings.assign(name, value)?;
-        self.notices.extend(settings.lacks_effect(name));
+        self.notices.extend(super::settings::misspelled(name));
         if is_local { Ok(()) } else { lasting.assign(name, value.and(settings.get(name))) }
     }
 

@@ -5,7 +5,7 @@ use crate::error::{Error, Result, code};
 use proptest::prelude::*;
 
 fn session() -> SessionState {
-    SessionState::new(&[("user", "ann")], crate::SessionStart::default()).unwrap()
+    SessionState::new(&[("user", "ann")]).unwrap()
 }
 
 /// Runs a message. The engine's statements are `write`, `fail`, and `partial`, which fails after a write.
@@ -74,13 +74,22 @@ fn requests_that_cannot_be_honoured_are_refused() {
 }
 
 #[test]
-fn a_client_in_another_zone_connects_and_is_told_of_utc() {
-    let mut state = SessionState::new(&[("TimeZone", "Asia/Tokyo")], crate::SessionStart::default()).unwrap();
-    assert!(state.take_notices()[0].message.ends_with("uses UTC"));
-    assert!(state.take_reports().contains(&("TimeZone", "UTC".to_owned())));
-    for (sql, ignored) in [("SET TIME ZONE 'UTC'", None), ("RESET TIME ZONE", Some("Asia/Tokyo"))] {
-        run(&mut state, sql).unwrap();
-        assert_eq!(state.settings().ignored_zone(), ignored);
+fn a_session_starts_in_the_zone_of_its_client() {
+    let mut state = SessionState::new(&[("TimeZone", "Asia/Tokyo")]).unwrap();
+    assert_eq!(state.take_notices(), []);
+    assert!(state.take_reports().contains(&("TimeZone", "Asia/Tokyo".to_owned())));
+}
+
+#[test]
+fn only_the_year_2028_is_accepted_and_is_not_listed() {
+    let mut state = session();
+    run(&mut state, "SET hstream.edition = 2028; RESET hstream.edition").unwrap();
+    assert_eq!(state.take_notices(), []);
+    assert!(state.settings().iter().all(|(name, ..)| name != "hstream.edition"));
+    for value in ["2027", "none"] {
+        let error = run(&mut state, &format!("SET hstream.edition = '{value}'")).unwrap_err();
+        assert_eq!(error.code, code::INVALID_PARAMETER_VALUE);
+        assert!(SessionState::new(&[("options", &format!("-c hstream.edition={value}"))]).is_err());
     }
 }
 
@@ -112,6 +121,6 @@ proptest! {
         for error in [split(&text).err(), parse(&text).err()].into_iter().flatten() {
             prop_assert!(text.is_char_boundary(error.offset.unwrap_or(0)));
         }
-        let _ = (run(&mut session(), &text), SessionState::new(&[("options", &text)], crate::SessionStart::default()));
+        let _ = (run(&mut session(), &text), SessionState::new(&[("options", &text)]));
     }
 }

@@ -172,9 +172,6 @@ impl Connection<'_> {
                 let result =
                     result.inspect_err(|error| self.wire.output.retract_bind(batch.bind_bytes[done], error));
                 let outcome = result.map_err(Error::without_offset)?;
-                if batch.origins[done].reads_local_time() {
-                    self.note_local_time();
-                }
                 portal.progress = Progress::Started(self.open_rows(batch.statement.description(), outcome)?);
                 self.advance("", &mut portal, ALL).await?;
                 let next = batch.places.get(done + 1).copied().unwrap_or(held.len());

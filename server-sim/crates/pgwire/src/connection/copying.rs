@@ -108,9 +108,6 @@ impl Connection<'_> {
                 }
                 tag::COPY_DONE => {
                     reader.finish(&mut |row| target.push(row))?;
-                    if reader.has_used_zone() {
-                        self.note_local_time();
-                    }
                     return Ok(());
                 }
                 tag::COPY_FAIL => {

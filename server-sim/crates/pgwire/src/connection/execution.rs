@@ -44,9 +44,6 @@ impl Connection<'_> {
         } else {
             self.interrupts.read(self.wire, false, running).await?
         };
-        if statement.reads_local_time() {
-            self.note_local_time();
-        }
         self.open_rows(description, outcome)
     }
 
@@ -183,7 +180,7 @@ impl Connection<'_> {
         }
         // The tag, the length and the number of columns.
         message.advance(1 + 4 + 2);
-        let mut decoder = Decoder::new(Style::default());
+        let decoder = Decoder::new(Style::default());
         let value = |pg_type: &PgType| match usize::try_from(message.get_i32()) {
             Ok(length) => {
                 decoder.parameter(*pg_type, Format::Text, &message.split_to(length)).map(Value::into_owned)

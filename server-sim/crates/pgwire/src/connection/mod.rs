@@ -56,8 +56,6 @@ pub(crate) struct Connection<'w> {
     is_skipping: bool,
     /// The unsent bytes at the end of the output that answer the Bind of the unnamed portal, and its Describe.
     bind_bytes: usize,
-    /// Whether the client was told since the last ReadyForQuery that its zone is ignored.
-    has_warned_of_zone: bool,
 }
 
 impl<'w> Connection<'w> {
@@ -78,7 +76,6 @@ impl<'w> Connection<'w> {
             batch: None,
             is_skipping: false,
             bind_bytes: 0,
-            has_warned_of_zone: false,
         }
     }
 
@@ -177,7 +174,7 @@ impl<'w> Connection<'w> {
 
     /// Ends a Query or a pipeline.
     async fn ready(&mut self) -> Result<()> {
-        (self.is_skipping, self.has_warned_of_zone) = (false, false);
+        self.is_skipping = false;
         self.state.end_implicit();
         self.settle();
         for (name, value) in self.state.take_reports() {
@@ -215,16 +212,6 @@ impl<'w> Connection<'w> {
     fn log_kept_writes(&mut self) {
         if let statements @ 1.. = self.state.take_kept_writes() {
             self.backend.note_kept_writes(statements, self.state.settings().application());
-        }
-    }
-
-    /// Warns that a time without an offset was read as UTC, if the client has named another zone.
-    fn note_local_time(&mut self) {
-        if let Some(zone) = self.state.settings().ignored_zone()
-            && !std::mem::replace(&mut self.has_warned_of_zone, true)
-            && let Some(warning) = self.backend.note_ignored_zone(zone)
-        {
-            self.warn(&Error::new(code::WARNING, warning));
         }
     }
 

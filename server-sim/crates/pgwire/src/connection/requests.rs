@@ -91,12 +91,9 @@ impl Connection<'_> {
     pub(super) fn bind(&mut self, bind: Bind) -> Result<()> {
         let prepared = self.statement(bind.statement_name.as_deref().unwrap_or_default())?;
         self.admit(&prepared)?;
-        let mut decoder = Decoder::new(self.state.settings().style());
+        let decoder = Decoder::new(self.state.settings().style());
         let parameters =
-            parameters(&bind, prepared.parameters(), &mut decoder, self.state.settings().encoding())?;
-        if decoder.has_used_zone() {
-            self.note_local_time();
-        }
+            parameters(&bind, prepared.parameters(), &decoder, self.state.settings().encoding())?;
         let columns = self.row_source(&prepared).columns().len();
         let codes = if columns == 0 { &[][..] } else { &bind.result_column_format_codes };
         let formats = formats(codes, columns, "columns")?;
@@ -196,7 +193,7 @@ fn formats(codes: &[i16], count: usize, noun: &str) -> Result<Vec<Format>> {
 fn parameters(
     bind: &Bind,
     types: &[PgType],
-    decoder: &mut Decoder,
+    decoder: &Decoder,
     encoding: Option<Encoding>,
 ) -> Result<Parameters> {
     let given = bind.parameters.len();
@@ -211,7 +208,7 @@ fn parameters(
     let mut values = Vec::with_capacity(given);
     for (index, (bytes, pg_type)) in bind.parameters.iter().zip(types).enumerate() {
         let format = Format::at(&formats, index);
-        let mut read = |bytes: &[u8]| decoder.parameter(*pg_type, format, bytes).map(Value::into_owned);
+        let read = |bytes: &[u8]| decoder.parameter(*pg_type, format, bytes).map(Value::into_owned);
         let value = match (bytes, encoding) {
             (None, _) => Ok(Value::Null),
             (Some(bytes), None) => read(bytes),

@@ -83,11 +83,6 @@ impl Reader {
         self.rows
     }
 
-    /// Whether a `timestamptz` had no zone of its own.
-    pub fn has_used_zone(&self) -> bool {
-        self.decoder.has_used_zone()
-    }
-
     fn advance(&mut self, is_last: bool, sink: &mut Sink<'_>) -> Result<()> {
         let mut pending = std::mem::take(&mut self.pending);
         let unread = match self.options.layout {

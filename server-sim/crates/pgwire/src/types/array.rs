@@ -141,7 +141,7 @@ pub(super) fn write(
 }
 
 pub(super) fn read(
-    decoder: &mut Decoder,
+    decoder: &Decoder,
     pg_type: PgType,
     format: Format,
     bytes: &[u8],
@@ -166,7 +166,7 @@ pub(super) fn read(
 
 /// Converts an array to JSON. Methods return `None` if it is malformed, or after they have set `error`.
 struct Parser<'a> {
-    decoder: &'a mut Decoder,
+    decoder: &'a Decoder,
     shape: Shape,
     rest: &'a [u8],
     json: String,

@@ -35,13 +35,7 @@ pub(super) fn of_count(base: Base, count: i64) -> Result<Value<'static>, Refusal
     value.ok_or(Refusal::OutOfRange)
 }
 
-/// Sets `has_used_zone` if the value depends on the zone of the session.
-pub(super) fn parse(
-    base: Base,
-    text: &str,
-    style: &Style,
-    has_used_zone: &mut bool,
-) -> Result<Value<'static>, Refusal> {
+pub(super) fn parse(base: Base, text: &str, style: &Style) -> Result<Value<'static>, Refusal> {
     let read = if base == Base::Time { pg_datetime::read_time } else { pg_datetime::read };
     let Parts { days, micros, zone } = read(text, style.order).map_err(|invalid| match invalid {
         Invalid::Malformed => Refusal::Malformed,
@@ -61,10 +55,7 @@ pub(super) fn parse(
         (Base::Date, _) => days,
         (Base::Timestamp, _) => local,
         (_, Some(Suffix::Offset(east))) => local - i64::from(east) * SECOND,
-        _ => {
-            *has_used_zone |= named.is_none();
-            instant(local, named.as_ref().unwrap_or(&style.zone)).ok_or(Refusal::OutOfRange)?
-        }
+        _ => instant(local, named.as_ref().unwrap_or(&style.zone)).ok_or(Refusal::OutOfRange)?,
     };
     of_count(base, count)
 }

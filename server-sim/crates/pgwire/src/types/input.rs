@@ -29,32 +29,21 @@ pub(super) enum Refusal {
 #[derive(Debug, Default)]
 pub struct Decoder {
     style: Style,
-    has_used_zone: bool,
 }
 
 impl Decoder {
     pub fn new(style: Style) -> Decoder {
-        Decoder { style, has_used_zone: false }
-    }
-
-    /// Whether a `timestamptz` had no zone of its own.
-    pub fn has_used_zone(&self) -> bool {
-        self.has_used_zone
+        Decoder { style }
     }
 
     /// Reads a parameter. The type's modifier does not apply: `price = $1` must not round.
-    pub fn parameter<'a>(&mut self, pg_type: PgType, format: Format, bytes: &'a [u8]) -> Result<Value<'a>> {
+    pub fn parameter<'a>(&self, pg_type: PgType, format: Format, bytes: &'a [u8]) -> Result<Value<'a>> {
         self.column(PgType { modifier: -1, ..pg_type }, format, bytes)
     }
 
     /// Reads a value for a column, with its length or its precision and scale.
     #[inline]
-    pub(crate) fn column<'a>(
-        &mut self,
-        pg_type: PgType,
-        format: Format,
-        bytes: &'a [u8],
-    ) -> Result<Value<'a>> {
+    pub(crate) fn column<'a>(&self, pg_type: PgType, format: Format, bytes: &'a [u8]) -> Result<Value<'a>> {
         if pg_type.levels > 0 || pg_type.base.vector_element().is_some() {
             return array::read(self, pg_type, format, bytes);
         }
@@ -69,7 +58,7 @@ impl Decoder {
     }
 }
 
-fn of_text<'a>(decoder: &mut Decoder, pg_type: PgType, bytes: &'a [u8]) -> Result<Value<'a>, Refusal> {
+fn of_text<'a>(decoder: &Decoder, pg_type: PgType, bytes: &'a [u8]) -> Result<Value<'a>, Refusal> {
     let base = pg_type.base;
     let text = str::from_utf8(bytes).map_err(|_| Refusal::Encoding)?;
     let trimmed = text.trim_ascii();
@@ -93,7 +82,7 @@ fn of_text<'a>(decoder: &mut Decoder, pg_type: PgType, bytes: &'a [u8]) -> Resul
         Base::Numeric => number::parse_numeric(trimmed, pg_type).map(Value::Decimal),
         Base::Bool | Base::Uuid => converted(Refusal::Malformed),
         Base::Date | Base::Time | Base::Timestamp | Base::TimestampTz => {
-            datetime_input::parse(base, trimmed, &decoder.style, &mut decoder.has_used_zone)
+            datetime_input::parse(base, trimmed, &decoder.style)
         }
         Base::Interval => interval::parse(trimmed).map(Value::Interval).ok_or(Refusal::Malformed),
         _ if memchr::memchr(0, bytes).is_some() => Err(Refusal::Encoding),
@@ -105,7 +94,7 @@ fn of_text<'a>(decoder: &mut Decoder, pg_type: PgType, bytes: &'a [u8]) -> Resul
     }
 }
 
-fn of_binary<'a>(decoder: &mut Decoder, pg_type: PgType, bytes: &'a [u8]) -> Result<Value<'a>, Refusal> {
+fn of_binary<'a>(decoder: &Decoder, pg_type: PgType, bytes: &'a [u8]) -> Result<Value<'a>, Refusal> {
     Ok(match pg_type.base {
         Base::Bool => Value::Boolean(exactly(bytes)? != [0]),
         Base::Int2 => Value::Integer(i16::from_be_bytes(exactly(bytes)?).into()),

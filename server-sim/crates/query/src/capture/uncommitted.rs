@@ -7,7 +7,7 @@ use super::entries::{Entries, SourceBatch};
 use crate::change_log::InputPosition;
 use futures::future::select_all;
 use hstream_records::cursor::{Cursor, Step};
-use hstream_records::internal::read_bytes;
+use hstream_records::read_bytes;
 use hstream_records::tailer::BULK_READ_LIMITS;
 use hstream_store::{LogStore, Lsn, ReadLimits, Result, ShardId};
 use std::time::Duration;

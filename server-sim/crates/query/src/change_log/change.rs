@@ -14,7 +14,7 @@ use prost::encoding::{decode_varint, encode_varint};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// One change of one row. The key and the rows are encoded as in a [`KeyedRow`](crate::internal::KeyedRow).
+/// One change of one row. The key and the rows are encoded as in a [`KeyedRow`](crate::engine::KeyedRow).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RowChange<'a> {
     /// The primary key.

@@ -74,8 +74,7 @@ impl Cause {
 }
 
 impl SqlError {
-    /// Internal. Returns the message with its kind.
-    #[doc(hidden)]
+    /// Returns the message with its kind.
     pub fn fault(&self) -> Fault {
         Fault::new(state_of(self.class), self.text.as_str())
     }

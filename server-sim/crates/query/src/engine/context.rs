@@ -7,7 +7,7 @@ use super::session_rules::SessionRules;
 use super::statement::Query;
 use super::table::CapturedInput;
 use super::typed_parameters::TypedParameters;
-use hstream_records::internal::Schema;
+use hstream_records::Schema;
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::sql_value::declared::ColumnType;
 use std::collections::BTreeMap;
@@ -38,55 +38,40 @@ pub struct Context {
     pub sources: Vec<Source>,
     /// Counts the replacements that discarded the query's state. It is part of the [state keys](crate::state_prefix).
     pub generation: u16,
-    /// Internal. Whether a flag or an option has asked for [`Dialect::FIRST`]. Read it through [`Context::rules`].
-    #[doc(hidden)]
+    /// Whether a flag or an option has asked for [`Dialect::FIRST`]. Read it through [`Context::rules`].
     pub chose_first_dialect: bool,
-    /// Internal. The known columns of the streams, tables and views that the statement names, by their name in its
+    /// The known columns of the streams, tables and views that the statement names, by their name in its
     /// text.
-    #[doc(hidden)]
     pub schemas: BTreeMap<String, Arc<Schema>>,
-    /// Internal. The `CREATE TABLE` statement of each table that the statement names. Only parsing uses it.
-    #[doc(hidden)]
+    /// The `CREATE TABLE` statement of each table that the statement names. Only parsing uses it.
     pub tables: BTreeMap<String, String>,
-    /// Internal. Whether a continuous query must be planned without features. Read it through [`Context::rules`].
-    #[doc(hidden)]
+    /// Whether a continuous query must be planned without features. Read it through [`Context::rules`].
     pub needs_first_plan: bool,
-    /// Internal. Of the [features](super::feature) that are stored by name, those that the planner may use.
-    #[doc(hidden)]
+    /// Of the [features](super::feature) that are stored by name, those that the planner may use.
     pub features: FeatureNames,
-    /// Internal. The option `STRICT`. Read it through [`Context::rules`].
-    #[doc(hidden)]
+    /// The option `STRICT`. Read it through [`Context::rules`].
     pub is_strict: bool,
-    /// Internal. Whether `WAIT` or `STRICT` asks for the outcome of a change to a table.
-    #[doc(hidden)]
+    /// Whether `WAIT` or `STRICT` asks for the outcome of a change to a table.
     pub waits: bool,
-    /// Internal. Whether the caller drives reads with [`RowSet::advance`](super::RowSet::advance) and
+    /// Whether the caller drives reads with [`RowSet::advance`](super::RowSet::advance) and
     /// [`FiniteQuery::add_view`](super::FiniteQuery::add_view).
-    #[doc(hidden)]
     pub streams_rows: bool,
-    /// Internal. A strict query does not stop for rows that were appended before this time, in milliseconds since the
+    /// A strict query does not stop for rows that were appended before this time, in milliseconds since the
     /// Unix epoch.
-    #[doc(hidden)]
     pub skips_errors_before_ms: u64,
-    /// Internal. It applies to a table over a captured stream.
-    #[doc(hidden)]
+    /// It applies to a table over a captured stream.
     pub captured: CapturedInput,
-    /// Internal. The work that the engine has already done for this statement.
-    #[doc(hidden)]
+    /// The work that the engine has already done for this statement.
     pub attachment: Attachment,
-    /// Internal. It is set for the run of a `SELECT` that reads PostgreSQL's catalog or its session, and does not leave
+    /// It is set for the run of a `SELECT` that reads PostgreSQL's catalog or its session, and does not leave
     /// the node.
-    #[doc(hidden)]
     pub session: Option<Arc<Session>>,
-    /// Internal. Read them through [`Context::rules`].
-    #[doc(hidden)]
+    /// Read them through [`Context::rules`].
     pub session_rules: SessionRules,
-    /// Internal. For a session outside UTC, the dates and timestamps among the columns of undeclared views, by the
+    /// For a session outside UTC, the dates and timestamps among the columns of undeclared views, by the
     /// names of the view and of the column.
-    #[doc(hidden)]
     pub view_times: BTreeMap<String, BTreeMap<String, ColumnType>>,
-    /// Internal. A PostgreSQL session has these in place of [`Context::parameters`].
-    #[doc(hidden)]
+    /// A PostgreSQL session has these in place of [`Context::parameters`].
     pub typed_parameters: Option<TypedParameters>,
 }
 
@@ -120,8 +105,7 @@ pub enum Source {
         /// The columns of the view.
         columns: Vec<String>,
     },
-    /// Internal. A table whose change log a continuous query follows. Each record is one whole change of a row.
-    #[doc(hidden)]
+    /// A table whose change log a continuous query follows. Each record is one whole change of a row.
     TableLog {
         /// The value of [`Rows::source`](super::Rows::source) for the log. A query and its views use the same value for
         /// the same log.
@@ -139,8 +123,7 @@ pub enum Source {
 }
 
 impl Context {
-    /// Internal. Whether every failed row is only a warning, as with the option `SKIP_ERRORS`.
-    #[doc(hidden)]
+    /// Whether every failed row is only a warning, as with the option `SKIP_ERRORS`.
     pub fn skips_errors(&self) -> bool {
         self.skips_errors_before_ms == u64::MAX
     }

@@ -6,13 +6,12 @@ use super::statement::Query;
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use std::any::Any;
 use std::collections::BTreeMap;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 
 /// The definitions of the views that a statement reads, by their names.
 pub type ViewQueries = BTreeMap<String, (Query, Context)>;
 
-/// The result of [`Internals::describe`](super::internals::Internals::describe).
+/// The result of [`Engine::describe`](super::Engine::describe).
 #[derive(Debug, Clone, Default)]
 pub struct Description {
     /// The type of each parameter. One without a type is read like a string literal.
@@ -58,7 +57,3 @@ impl PartialEq for Attachment {
         true
     }
 }
-
-// The released `Context` has these traits.
-impl UnwindSafe for Attachment {}
-impl RefUnwindSafe for Attachment {}

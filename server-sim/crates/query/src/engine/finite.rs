@@ -20,14 +20,12 @@ pub trait FiniteQuery: Send {
     /// ascending order of size.
     fn ordered_sources(&self) -> Vec<usize>;
 
-    /// Internal. With [`Context::streams_rows`](super::Context::streams_rows), describes each view before the first
+    /// With [`Context::streams_rows`](super::Context::streams_rows), describes each view before the first
     /// page. The query then reads the views in its own order: itself, or through [`FiniteQuery::wanted_view`].
-    #[doc(hidden)]
     fn add_view(&mut self, _view: ViewInput) {}
 
-    /// Internal. While the query needs input, returns the view whose rows the caller must push, and the part that it
+    /// While the query needs input, returns the view whose rows the caller must push, and the part that it
     /// needs.
-    #[doc(hidden)]
     fn wanted_view(&self) -> Option<(usize, &ViewFetch)> {
         None
     }
@@ -58,8 +56,7 @@ pub trait FiniteQuery: Send {
     /// Returns the rows that were dropped or had a failed expression, as the reason, their number and the last message.
     fn failures(&self) -> Vec<(&'static str, u64, String)>;
 
-    /// Internal. Returns the warnings about the statement, once it is finished.
-    #[doc(hidden)]
+    /// Returns the warnings about the statement, once it is finished.
     fn warnings(&self) -> Vec<Warning> {
         Vec::new()
     }

@@ -1,6 +1,6 @@
 //! The history of a table's column names, as far as its readers depend on it. Decision 0095 has the reasons.
 
-use hstream_records::internal::Schema;
+use hstream_records::Schema;
 use std::collections::BTreeMap;
 
 /// The option `LINEAGE`.

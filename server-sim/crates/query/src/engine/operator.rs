@@ -28,18 +28,16 @@ pub trait Operator: Send {
     /// The entry cannot be decoded.
     fn restore(&mut self, key: &[u8], state: &[u8]) -> Result<bool, SqlError>;
 
-    /// Internal. Returns the start of the state keys of a view's rows, if [`Operator::replay_row`] can take them.
-    #[doc(hidden)]
+    /// Returns the start of the state keys of a view's rows, if [`Operator::replay_row`] can take them.
     fn replayed_prefix(&self) -> Option<Vec<u8>> {
         None
     }
 
-    /// Internal. Like [`Operator::restore`], for changes in the order of the journal. `None` deletes the entry. Returns
+    /// Like [`Operator::restore`], for changes in the order of the journal. `None` deletes the entry. Returns
     /// whether the key existed.
     ///
     /// # Errors
     /// The entry cannot be decoded.
-    #[doc(hidden)]
     fn replay_row(&mut self, key: &[u8], state: Option<&[u8]>) -> Result<bool, SqlError> {
         self.table().map_or(Ok(false), |table| table.replay(key, state))
     }
@@ -59,10 +57,9 @@ pub trait Operator: Send {
         None
     }
 
-    /// Internal. Returns the wall-clock time, in milliseconds since the Unix epoch, at which a condition on `NOW()`
+    /// Returns the wall-clock time, in milliseconds since the Unix epoch, at which a condition on `NOW()`
     /// next changes for a row. The runtime then runs a step, and runs one before a view read. Such an operator reads
     /// the clock, and is not deterministic.
-    #[doc(hidden)]
     fn clock_due_ms(&self) -> Option<u64> {
         None
     }
@@ -93,16 +90,14 @@ pub trait Operator: Send {
         EncodedRows::boxed(self.select(select)?, max_bytes)
     }
 
-    /// Internal. Returns the current rows of a table. The operator must not be busy.
-    #[doc(hidden)]
+    /// Returns the current rows of a table. The operator must not be busy.
     fn rows(&self) -> Option<Arc<dyn RowSnapshot>> {
         None
     }
 
-    /// Internal. Gives a restored table or view exactly these indexes, and builds a bounded part of them. Returns
+    /// Gives a restored table or view exactly these indexes, and builds a bounded part of them. Returns
     /// whether all are complete. Steps can run between the calls. Indexes are part of [`Operator::held_bytes`], but are
     /// not stored.
-    #[doc(hidden)]
     fn build_indexes(&mut self, _keys: &[IndexKey]) -> bool {
         true
     }
@@ -110,9 +105,8 @@ pub trait Operator: Send {
     /// Tells the operator about its source shards. The runtime calls this before each step.
     fn observe_shards(&mut self, _shards: &[ShardProgress]) {}
 
-    /// Internal. Tells the operator whether a commit of a table, or the table's initial rows, will be incomplete after
+    /// Tells the operator whether a commit of a table, or the table's initial rows, will be incomplete after
     /// the next step. The runtime calls this before each step.
-    #[doc(hidden)]
     fn observe_commit(&mut self, _is_open: bool) {}
 
     /// Returns the largest number of rows for the next step. An operator lowers it if one row causes many results.
@@ -159,39 +153,33 @@ pub trait Operator: Send {
     /// A large part is read in several calls, so the order must stay the same until the next step.
     fn part(&self, _part: u32, _each: &mut dyn FnMut(&[u8], &[u8])) {}
 
-    /// Internal. Returns the further methods of an operator that maintains a table. A copy of a table has none.
-    #[doc(hidden)]
+    /// Returns the further methods of an operator that maintains a table. A copy of a table has none.
     fn table(&mut self) -> Option<&mut dyn TableOperator> {
         None
     }
 
-    /// Internal. Returns the watcher that sees the rows of each step, if there is one.
-    #[doc(hidden)]
+    /// Returns the watcher that sees the rows of each step, if there is one.
     fn watcher(&mut self) -> Option<&mut dyn Watcher> {
         None
     }
 
-    /// Internal. Returns the reason why results wait although no records are unread.
-    #[doc(hidden)]
+    /// Returns the reason why results wait although no records are unread.
     fn holdup(&mut self) -> Option<Holdup> {
         None
     }
 
-    /// Internal. Returns the failures that affect the current rows of a view: each reason, its number of rows, and one
+    /// Returns the failures that affect the current rows of a view: each reason, its number of rows, and one
     /// message. Returns `None` if the operator does not track them.
-    #[doc(hidden)]
     fn current_failures(&self) -> Option<Vec<(String, u64, Fault)>> {
         None
     }
 
-    /// Internal. Returns the part of [`Operator::held_bytes`] for the copy of each source, up to the last copy.
-    #[doc(hidden)]
+    /// Returns the part of [`Operator::held_bytes`] for the copy of each source, up to the last copy.
     fn copy_bytes(&self) -> Vec<usize> {
         Vec::new()
     }
 
-    /// Internal. Returns the partition key for the primary key in a change of a followed table.
-    #[doc(hidden)]
+    /// Returns the partition key for the primary key in a change of a followed table.
     fn partition_key(&self, _primary_key: &[u8]) -> Option<String> {
         None
     }

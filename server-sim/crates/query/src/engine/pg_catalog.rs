@@ -6,7 +6,7 @@ use super::index::IndexDefinition;
 use super::oids;
 use super::session_settings::SessionSettings;
 use crate::memory::{Holder, StateMemory, step_limit};
-use hstream_records::internal::Schema;
+use hstream_records::Schema;
 use hstreamdb_proto::sql_error::Fault;
 use hstreamdb_proto::sql_value::Value;
 use hstreamdb_proto::sql_value::declared::ColumnType;
@@ -301,9 +301,6 @@ impl Session {
         std::mem::take(&mut *self.changes.lock())
     }
 }
-
-// The released `Context` has this trait.
-impl std::panic::RefUnwindSafe for Session {}
 
 impl PartialEq for Session {
     fn eq(&self, other: &Session) -> bool {

@@ -17,19 +17,17 @@ pub trait RowSet: Send + fmt::Debug {
     /// Returns the column names in order.
     fn columns(&self) -> &[String];
 
-    /// Internal. Evaluates about `work_bytes` of the source. Returns whether the result is complete, or has
+    /// Evaluates about `work_bytes` of the source. Returns whether the result is complete, or has
     /// `page_bytes` of rows. With [`Context::streams_rows`](super::Context::streams_rows), that must hold before each
     /// page is taken.
     ///
     /// # Errors
     /// The statement cannot continue, for example at its memory limit.
-    #[doc(hidden)]
     fn advance(&mut self, _work_bytes: usize, _page_bytes: usize) -> Result<bool, SqlError> {
         Ok(true)
     }
 
-    /// Internal. Returns the source, until the result is complete.
-    #[doc(hidden)]
+    /// Returns the source, until the result is complete.
     fn unread_rows(&self) -> Option<Arc<dyn RowSnapshot>> {
         None
     }
@@ -42,20 +40,17 @@ pub trait RowSet: Send + fmt::Debug {
     /// message.
     fn failures(&self) -> Vec<(&'static str, u64, String)>;
 
-    /// Internal. Returns the [current failures](super::Operator::current_failures) of the view at the time of the read.
-    #[doc(hidden)]
+    /// Returns the [current failures](super::Operator::current_failures) of the view at the time of the read.
     fn view_failures(&self) -> Option<&[(String, u64, Fault)]> {
         None
     }
 
-    /// Internal. Returns the warnings about the statement.
-    #[doc(hidden)]
+    /// Returns the warnings about the statement.
     fn warnings(&self) -> Vec<Warning> {
         Vec::new()
     }
 
-    /// Internal. Returns the reasons why tables behind these rows were wrong at the time of the read.
-    #[doc(hidden)]
+    /// Returns the reasons why tables behind these rows were wrong at the time of the read.
     fn notices(&self) -> &[Notice] {
         &[]
     }

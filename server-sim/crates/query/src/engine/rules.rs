@@ -141,35 +141,30 @@ impl StateFormat {
 }
 
 impl Context {
-    /// Internal. Returns the rules of the statement.
-    #[doc(hidden)]
+    /// Returns the rules of the statement.
     pub fn rules(&self) -> Rules {
         let rules = Rules::resolve(self.dialect, self.chose_first_dialect, self.needs_first_plan);
         let session = if rules.standard_syntax { self.session_rules } else { SessionRules::NONE };
         Rules { strict: self.is_strict, signed_quantifiers: self.is_strict, session, ..rules }
     }
 
-    /// Internal. Creates a context with [`Rules::LATEST`].
-    #[doc(hidden)]
+    /// Creates a context with [`Rules::LATEST`].
     pub fn latest() -> Context {
         Context::new(Dialect::STANDARD)
     }
 
-    /// Internal. Creates the context of the expressions that [`StateFormat::Basic`] stores as text.
-    #[doc(hidden)]
+    /// Creates the context of the expressions that [`StateFormat::Basic`] stores as text.
     pub fn of_stored_text() -> Context {
         Context::new(Dialect::FIRST)
     }
 
-    /// Internal. Whether a statement has the same operators and state in both contexts, given the same sources.
-    #[doc(hidden)]
+    /// Whether a statement has the same operators and state in both contexts, given the same sources.
     pub fn has_same_plan(&self, other: &Context) -> bool {
         (self.dialect, self.needs_first_plan, &self.features)
             == (other.dialect, other.needs_first_plan, &other.features)
     }
 
-    /// Internal. Applies a node's `--sql-dialect` to a stored query, and to the views that it copies.
-    #[doc(hidden)]
+    /// Applies a node's `--sql-dialect` to a stored query, and to the views that it copies.
     #[must_use]
     pub fn with_node_default(&self, default: Dialect) -> Context {
         let mut context = self.clone();

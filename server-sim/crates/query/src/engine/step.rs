@@ -63,8 +63,7 @@ pub struct RowError {
 }
 
 impl RowError {
-    /// Internal. Creates an error that keeps the kind of its fault.
-    #[doc(hidden)]
+    /// Creates an error that keeps the kind of its fault.
     pub fn of(reason: &'static str, place: Option<(ShardId, Lsn, u32)>, why: Fault) -> RowError {
         RowError { reason: tagged(reason, why.state), place, why: why.into() }
     }

@@ -2,7 +2,7 @@
 
 use super::lineage::Lineage;
 use super::step::Output;
-use hstream_records::internal::Schema;
+use hstream_records::Schema;
 use hstream_store::ShardId;
 use hstreamdb_proto::change::Position;
 use std::sync::Arc;

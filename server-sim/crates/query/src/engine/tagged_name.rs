@@ -1,7 +1,7 @@
-//! Lets the released error types carry a [`SqlState`], although they cannot gain a field.
+//! Lets the error types carry a [`SqlState`] in their name.
 //!
 //! Each has a static name: the class of a `SqlError`, or the reason of a failed row. A tagged name is an interned copy
-//! of it, one for each state. It equals the plain name, so released programs see no difference.
+//! of it, one for each state. It equals the plain name, so comparisons ignore the state.
 
 use hstreamdb_proto::sql_error::SqlState;
 use parking_lot::RwLock;

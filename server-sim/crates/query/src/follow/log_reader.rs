@@ -11,7 +11,7 @@ use crate::hold::{Allowance, InputHold};
 use crate::input::unreadable;
 use crate::notice::Notice;
 use hstream_records::cursor::{Cursor, Step};
-use hstream_records::internal::read_bytes;
+use hstream_records::read_bytes;
 use hstream_records::tailer::BULK_READ_LIMITS;
 use hstream_store::{FIRST_LSN, LogStore, Lsn, ReadLimits, Retry, ShardId, StoreError, StoredBatch};
 use std::collections::VecDeque;

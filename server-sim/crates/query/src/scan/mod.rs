@@ -78,9 +78,8 @@ impl Scan {
         self.skipped.iter().map(|(reason, (records, why))| (*reason, *records, why.as_str()))
     }
 
-    /// Internal. Whether trimmed records follow some that were read. A store may notice an earlier expiry only when it
+    /// Whether trimmed records follow some that were read. A store may notice an earlier expiry only when it
     /// is read.
-    #[doc(hidden)]
     pub fn has_late_trim(&self) -> bool {
         self.has_late_trim
     }

@@ -58,11 +58,10 @@ impl ShardSpan {
         Ok(Some(ShardSpan { shard, first, last, expired: None, records }))
     }
 
-    /// Internal. Finds the batches from before `cutoff_ms`, which a scan does not report if they are gone.
+    /// Finds the batches from before `cutoff_ms`, which a scan does not report if they are gone.
     ///
     /// # Errors
     /// Store errors.
-    #[doc(hidden)]
     pub async fn mark_expired(
         log: &dyn LogStore,
         spans: &mut [ShardSpan],

@@ -2,8 +2,10 @@
 
 use super::counter_table::{CounterTable, Counters};
 use super::*;
-use crate::internal::{Captured, FollowedTable, InputHold, OpenSnapshot, RowChange, RunHooks};
-use crate::internal::{SnapshotPages, SourceLookup, TableHooks, TableLink, serve_with_hold};
+use crate::{
+    Captured, FollowedTable, InputHold, OpenSnapshot, RowChange, RunHooks, SnapshotPages, SourceLookup,
+    TableHooks, TableLink, serve_with_hold,
+};
 use futures::{StreamExt as _, stream};
 use hstream_records::commit_log::{Commit, TableCommit};
 use hstream_store::Lsn;

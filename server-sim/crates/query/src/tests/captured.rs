@@ -3,7 +3,7 @@
 use super::bank::{Bank, COMMITS, FOLLOWER, INPUTS, LOGS};
 use super::counter_table::Counters;
 use super::*;
-use hstream_records::internal::is_continued;
+use hstream_records::is_continued;
 use hstreamdb_proto::change::TableState;
 
 async fn play(seed: u64) {

@@ -1,10 +1,11 @@
 //! A table of counters. The record or statement `k+2` adds to the counter `k`, and `k=2` sets it. While the key `!`
 //! exists, a truncation is unfinished, and each step removes one row.
 
-use crate::engine::{Context, Operator, Output, Query, RowSet, Rows, SqlError, Step};
-use crate::internal::{Applied, ChangeError, Effects, Execution, KeyedRow, RowChange, RowSnapshot};
-use crate::internal::{TableOperator, TableStatement};
-use crate::part_of;
+use crate::engine::{
+    Applied, ChangeError, Context, Effects, Execution, KeyedRow, Operator, Output, Query, RowSet,
+    RowSnapshot, Rows, SqlError, Step, TableOperator, TableStatement,
+};
+use crate::{RowChange, part_of};
 use bytes::Bytes;
 use hstreamdb_proto::api::HStreamRecord;
 use prost::Message as _;

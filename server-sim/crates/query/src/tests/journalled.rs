@@ -1,7 +1,8 @@
 //! Tests of the durable positions of a query, and of the order of its results across shards.
 
 use super::*;
-use crate::internal::{JournalPositions, Partitioner};
+use crate::JournalPositions;
+use crate::engine::Partitioner;
 use crate::journal::Entry;
 use crate::results::{Results, partitioned};
 use tokio::time::Instant;

@@ -3,7 +3,6 @@
 mod bank;
 mod captured;
 mod counter_table;
-mod engine_methods;
 mod followers;
 mod handover;
 mod journalled;

@@ -447,7 +447,7 @@ async fn inputs_take_turns_in_a_pool_that_is_smaller_than_a_batch() {
         let batch = NewBatch { records: 20_000, ..batch_of(&["row".to_owned()]) };
         expected.push((SOURCES[source], harness.log.append(SOURCES[source], batch).await.unwrap().lsn));
     }
-    let (pool, holders) = (hstream_records::internal::MemoryPool::new(8), std::cell::Cell::new(0));
+    let (pool, holders) = (hstream_records::MemoryPool::new(8), std::cell::Cell::new(0));
     let read = async |operator: &dyn Operator| {
         let sources = harness.start_join(1, &harness.log).sources;
         let (mut input, mut seen) = (crate::input::Input::new(harness.log.clone(), sources, 0), Vec::new());

@@ -2,8 +2,11 @@
 
 use super::counter_table::{CounterTable, Counters};
 use super::*;
-use crate::internal::{InputHold, Joiner, Rejection, RowChange, RunHooks, StatementRequest, TableHooks};
-use crate::internal::{TableLink, TableStatement, Verb, last_commit, serve_with_hold};
+use crate::engine::{TableStatement, Verb};
+use crate::{
+    InputHold, Joiner, Rejection, RowChange, RunHooks, StatementRequest, TableHooks, TableLink, last_commit,
+    serve_with_hold,
+};
 use futures::future::join_all;
 use std::future::pending;
 use tokio::time::Instant;

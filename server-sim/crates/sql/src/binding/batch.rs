@@ -1,7 +1,7 @@
 //! Binds the changes of a PostgreSQL session that come in parts: several sets of parameters, or the portions of a long
 //! `INSERT`.
 //!
-//! The parts become one command, and so share their appends or their commit.
+//! The parts become one action, and so share their appends or their commit.
 
 use super::parameter_values::ParameterValues;
 use super::scope::Binder;
@@ -11,18 +11,18 @@ use crate::syntax::statement_ast::{self as ast, Insert};
 use crate::syntax::table::TableStatement;
 use crate::syntax::table_change::{Body, ChangeStatement};
 use crate::syntax::{Cursor, with_cursor, with_portion};
-use hstream_query::engine::{Command, Context, SqlError, Statement};
-use hstream_query::internal::{Cause, Repetition, TypedParameters, step_limit};
+use hstream_query::engine::{Action, Cause, Context, Repetition, SqlError, TypedParameters};
+use hstream_query::step_limit;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Maximum memory for the rows of one command.
+/// Maximum memory for the rows of one action.
 pub(super) const MAX_BYTES: usize = 256 << 20;
-/// Further statements are left to the next command after this time, which also bounds the size of their expressions.
+/// Further statements are left to the next action after this time, which also bounds the size of their expressions.
 pub(super) const MAX_DURATION: Duration = Duration::from_millis(10);
 
 /// Returns `None` for a statement that has only one part.
-pub(super) fn statement(text: &str, context: &Context) -> Option<Result<Command, SqlError>> {
+pub(super) fn statement(text: &str, context: &Context) -> Option<Result<Action, SqlError>> {
     match &context.typed_parameters {
         Some(typed) if typed.sets.len() > 1 => Some(of_sets(text, context, typed)),
         _ if context.rules().session.long_inserts => Some(of_portions(text, context, &portions(text)?)),
@@ -30,14 +30,14 @@ pub(super) fn statement(text: &str, context: &Context) -> Option<Result<Command,
     }
 }
 
-fn of_sets(text: &str, context: &Context, typed: &TypedParameters) -> Result<Command, SqlError> {
+fn of_sets(text: &str, context: &Context, typed: &TypedParameters) -> Result<Action, SqlError> {
     let mut context = context.clone();
     let repetition = typed.repetition;
     // The node that has forwarded a `COPY` keeps its plan to itself.
     if repetition == Repetition::Rows
-        && let Some(command) = with_new_plan(text, &context, typed)
+        && let Some(action) = with_new_plan(text, &context, typed)
     {
-        return Ok(command);
+        return Ok(action);
     }
     let mut sets = typed.sets.iter().cloned().map(TypedParameters::one);
     context.typed_parameters = sets.next();
@@ -58,11 +58,11 @@ fn of_sets(text: &str, context: &Context, typed: &TypedParameters) -> Result<Com
             }
             added?;
         }
-        batch.command.ok_or_else(indivisible)
+        batch.action.ok_or_else(indivisible)
     })
 }
 
-fn with_new_plan(text: &str, context: &Context, typed: &TypedParameters) -> Option<Command> {
+fn with_new_plan(text: &str, context: &Context, typed: &TypedParameters) -> Option<Action> {
     let mut context = context.clone();
     context.typed_parameters = Some(TypedParameters::described(&typed.sets.first()?.types));
     context.attachment = super::describe(text, &context, &Default::default()).ok()?.plan;
@@ -70,7 +70,7 @@ fn with_new_plan(text: &str, context: &Context, typed: &TypedParameters) -> Opti
     super::table::prepared_change(&context)
 }
 
-fn of_portions(text: &str, context: &Context, portions: &[Portion]) -> Result<Command, SqlError> {
+fn of_portions(text: &str, context: &Context, portions: &[Portion]) -> Result<Action, SqlError> {
     // The parameters are decoded once, and pass from binder to binder.
     let mut without_values = context.clone();
     without_values.typed_parameters = None;
@@ -82,7 +82,7 @@ fn of_portions(text: &str, context: &Context, portions: &[Portion]) -> Result<Co
             let mut change = Change::parse(cursor, context)?;
             let mut binder = Binder::new(source, &without_values)?;
             // The first portion gives the clauses.
-            if let (Some(_), Change::Table(change)) = (&batch.command, &mut change)
+            if let (Some(_), Change::Table(change)) = (&batch.action, &mut change)
                 && let Body::Insert(insert) = &mut change.body
             {
                 (insert.conflict, change.returning) = (None, None);
@@ -91,7 +91,7 @@ fn of_portions(text: &str, context: &Context, portions: &[Portion]) -> Result<Co
             batch.add(change.bind(&mut binder, context)?, Repetition::Rows).map(|()| binder.parameters)
         })?;
     }
-    batch.command.ok_or_else(indivisible)
+    batch.action.ok_or_else(indivisible)
 }
 
 /// A syntax tree that can be bound repeatedly.
@@ -111,29 +111,23 @@ impl Change {
         Ok(Change::Stream(insert))
     }
 
-    fn bind(&self, binder: &mut Binder<'_>, context: &Context) -> Result<Command, SqlError> {
-        let command = match self {
-            Change::Table(change) => binder.change(change, context)?.ok_or_else(indivisible)?,
-            Change::Stream(insert) => binder.insert(insert)?,
-        };
-        Ok(match command {
-            Command::Statement(Statement::Insert { stream, record }) => {
-                Command::InsertRows { stream, records: vec![record] }
-            }
-            other => other,
-        })
+    fn bind(&self, binder: &mut Binder<'_>, context: &Context) -> Result<Action, SqlError> {
+        match self {
+            Change::Table(change) => binder.change(change, context)?.ok_or_else(indivisible),
+            Change::Stream(insert) => binder.insert(insert),
+        }
     }
 }
 
 #[derive(Default)]
 struct Batch {
-    command: Option<Command>,
+    action: Option<Action>,
     bytes: usize,
 }
 
 impl Batch {
-    /// After an error, the command is as before.
-    fn add(&mut self, part: Command, repetition: Repetition) -> Result<(), SqlError> {
+    /// After an error, the action is as before.
+    fn add(&mut self, part: Action, repetition: Repetition) -> Result<(), SqlError> {
         self.bytes += row_bytes(&part);
         if self.bytes > step_limit(MAX_BYTES) {
             return Err(Cause::Limit.error(format!(
@@ -141,12 +135,12 @@ impl Batch {
                 step_limit(MAX_BYTES) >> 20
             )));
         }
-        match (&mut self.command, part) {
+        match (&mut self.action, part) {
             (first @ None, part) => *first = Some(part),
-            (Some(Command::InsertRows { records, .. }), Command::InsertRows { records: more, .. }) => {
+            (Some(Action::Insert { records, .. }), Action::Insert { records: more, .. }) => {
                 records.extend(more)
             }
-            (Some(Command::ChangeTable(all)), Command::ChangeTable(part))
+            (Some(Action::ChangeTable(all)), Action::ChangeTable(part))
                 if all.reads_table || !part.reads_table =>
             {
                 let plan = Arc::get_mut(&mut all.bound).and_then(|bound| bound.downcast_mut());
@@ -175,12 +169,10 @@ fn extend(plan: &mut ChangePlan, mut more: ChangePlan, repetition: Repetition) -
     Some(())
 }
 
-fn row_bytes(command: &Command) -> usize {
-    match command {
-        Command::InsertRows { records, .. } => {
-            records.iter().map(|row| size_of_val(row) + row.record.len()).sum()
-        }
-        Command::ChangeTable(statement) => match statement.bound.downcast_ref() {
+fn row_bytes(action: &Action) -> usize {
+    match action {
+        Action::Insert { records, .. } => records.iter().map(|row| size_of_val(row) + row.record.len()).sum(),
+        Action::ChangeTable(statement) => match statement.bound.downcast_ref() {
             Some(ChangePlan { action: ChangeAction::Insert(NewRows::Values(rows), _), .. }) => {
                 rows.iter().flatten().map(|value| size_of_val(value) + value.text_bytes()).sum()
             }

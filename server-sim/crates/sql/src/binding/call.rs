@@ -14,8 +14,7 @@ use crate::syntax::suggest::nearest;
 use crate::values::declared::Scalar;
 use crate::values::record::Column;
 use crate::values::{Type, Value};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Release;
+use hstream_query::engine::{Release, SqlError};
 use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::{
     self, DuplicateTreatment, Expr, FunctionArg, FunctionArgExpr, FunctionArgumentClause, FunctionArguments,

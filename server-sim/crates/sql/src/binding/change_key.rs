@@ -4,8 +4,7 @@ use super::scope::Binder;
 use crate::logical::query::Block;
 use crate::syntax::ast::Setting;
 use crate::values::Value;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::feature;
+use hstream_query::engine::{SqlError, feature};
 
 impl Binder<'_> {
     pub(super) fn bind_change_key(&mut self, setting: &Setting) -> Result<(), SqlError> {

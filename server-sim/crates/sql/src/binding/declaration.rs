@@ -7,8 +7,7 @@ use crate::syntax::suggest::nearest;
 use crate::values::declared::{ColumnType, DeclaredColumn, conform};
 use crate::values::record::Records;
 use bytes::Bytes;
-use hstream_query::engine::{Rows, SqlError};
-use hstream_query::internal::{ColumnChange, ColumnEdit, Schema, SchemaColumn, SchemaKind};
+use hstream_query::engine::{ColumnChange, ColumnEdit, Rows, Schema, SchemaColumn, SchemaKind, SqlError};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::ops::Range;
 

@@ -5,8 +5,7 @@ use crate::logical::query::{Block, Rows, Table};
 use crate::logical::select::{Item, Select};
 use crate::logical::upkeep::ViewPlan;
 use crate::values::record::Column;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Feature;
+use hstream_query::engine::{Feature, SqlError};
 use hstreamdb_proto::sql_error::SqlState;
 
 /// A table that joins nothing.

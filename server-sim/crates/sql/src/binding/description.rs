@@ -14,8 +14,9 @@ use crate::logical::select::Item;
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::record::WHOLE_ROW;
 use crate::values::{Type, Types};
-use hstream_query::engine::{Command, Context, Query, Source, SqlError, Statement};
-use hstream_query::internal::{Attachment, Description, ResultColumn, SessionUse, ViewQueries};
+use hstream_query::engine::{
+    Action, Attachment, Context, Description, Query, ResultColumn, SessionUse, Source, SqlError, ViewQueries,
+};
 use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 use std::collections::BTreeMap;
@@ -43,7 +44,7 @@ impl Findings {
     }
 }
 
-/// See [`Internals::describe`](hstream_query::internal::Internals::describe).
+/// See [`Engine::describe`](hstream_query::engine::Engine::describe).
 pub(crate) fn describe(text: &str, context: &Context, views: &ViewQueries) -> Result<Description, SqlError> {
     let views = views.iter().map(|(name, (query, context))| (name.clone(), column_types(query, context)));
     let views: ViewTypes = views.collect();
@@ -53,24 +54,22 @@ pub(crate) fn describe(text: &str, context: &Context, views: &ViewQueries) -> Re
     loop {
         let shared = Findings::new(&parameters, views.clone());
         context.attachment = Attachment::new(shared.clone());
-        let command = super::statement(text, &context)?;
+        let action = super::statement(text, &context)?;
         let found = shared.lock().map(|mut found| std::mem::take(&mut *found)).unwrap_or_default();
         parameters = found.parameters.iter().map(|parameter| parameter.pg_type).collect();
         if found.parameters.iter().any(|parameter| parameter.is_late) && !is_repeated {
             is_repeated = true;
             continue;
         }
-        let session_use = super::catalog::check_use(found.session_use, &command)?;
+        let session_use = super::catalog::check_use(found.session_use, &action)?;
         if let Some(index) = found.parameters.iter().position(|one| one.uses == 0 && one.pg_type.is_none()) {
             let text = SqlState::IndeterminateDatatype
                 .fault(format!("the statement does not use ${}, so its type is unknown", index + 1));
             return Err(super::scope::unbound(text));
         }
-        let (columns, read) = match command {
-            Command::Statement(Statement::Select { emits, .. }) => {
-                (found.columns, found.read.filter(|_| !emits))
-            }
-            Command::ChangeTable(change) if change.returning.is_some() => (found.columns, None),
+        let (columns, read) = match action {
+            Action::Select { emits, .. } => (found.columns, found.read.filter(|_| !emits)),
+            Action::ChangeTable(change) if change.returning.is_some() => (found.columns, None),
             _ => (Vec::new(), None),
         };
         let change = found.change.map(|change| Attachment::new(Arc::new(change)));

@@ -11,8 +11,7 @@ use crate::logical::query::{FIRST_CALL, Rows};
 use crate::logical::select::{Aggregate, Grouping};
 use crate::values::record::Column;
 use crate::values::{Type, Types};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::feature;
+use hstream_query::engine::{SqlError, feature};
 use hstreamdb_proto::sql_error::Fault;
 
 /// Adds the aggregate `FIRST` or `LAST` for a value, and returns its index.

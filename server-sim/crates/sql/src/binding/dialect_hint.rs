@@ -1,14 +1,14 @@
 //! Explains an error that a statement has only because of its dialect.
 
 use crate::syntax::with_cursor;
-use hstream_query::engine::{Command, Context, SqlError};
+use hstream_query::engine::{Action, Context, SqlError};
 
 /// Returns the error to report for a statement that `bind` has refused.
 pub(super) fn explain(
     error: SqlError,
     text: &str,
     context: &Context,
-    bind: impl Fn(&str, &Context) -> Result<Command, SqlError>,
+    bind: impl Fn(&str, &Context) -> Result<Action, SqlError>,
 ) -> SqlError {
     if context.rules().standard_syntax {
         return error;

@@ -12,8 +12,7 @@ use crate::expressions::{Arithmetic, Comparison, Expression, MAX_LEVELS, Operati
 use crate::syntax::{NEGATIVE_INDEX, SUBQUERIES, ast::Located, position, postgres_operators};
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Value};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Release;
+use hstream_query::engine::{Release, SqlError};
 use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use sqlparser::ast::{

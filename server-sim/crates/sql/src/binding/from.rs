@@ -9,8 +9,7 @@ use crate::logical::query::{Rows, Table};
 use crate::syntax::ast;
 pub(super) use crate::syntax::subquery::conjuncts;
 use crate::values::{Type, Types};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::feature;
+use hstream_query::engine::{SqlError, feature};
 use hstreamdb_proto::sql_error::SqlState;
 
 fn qualifiers_of(table: &ast::Table) -> impl Iterator<Item = &String> {

@@ -12,7 +12,7 @@ use crate::syntax::ast::Located;
 use crate::values::declared::DeclaredColumn;
 use crate::values::{Type, Value};
 use hstream_query::engine::SqlError;
-use hstream_query::internal::feature::FULL_YEARS;
+use hstream_query::engine::feature::FULL_YEARS;
 use hstreamdb_proto::sql_error::Fault;
 
 impl Binder<'_> {

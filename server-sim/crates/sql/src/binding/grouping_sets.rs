@@ -10,8 +10,7 @@ use crate::logical::query::Block;
 use crate::logical::select::{Aggregate, Grouping, Item};
 use crate::syntax::ast;
 use crate::values::{Type, Types, Value};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::feature;
+use hstream_query::engine::{SqlError, feature};
 
 /// Maximum number of arguments of `GROUPING`, as in PostgreSQL.
 const MAX_ARGUMENTS: usize = 31;

@@ -8,8 +8,7 @@ use crate::syntax::columns::ColumnName;
 use crate::syntax::statement_ast::Insert;
 use crate::values::declared::DeclaredColumn;
 use crate::values::{Value, record};
-use hstream_query::engine::{Command, Output, SqlError, Statement};
-use hstream_query::internal::Schema;
+use hstream_query::engine::{Action, Output, Schema, SqlError};
 use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::Expr;
 
@@ -17,7 +16,7 @@ use sqlparser::ast::Expr;
 pub(super) type DeclaredRow = (Option<String>, Vec<(String, Value<'static>)>);
 
 impl Binder<'_> {
-    pub(super) fn insert(&mut self, insert: &Insert) -> Result<Command, SqlError> {
+    pub(super) fn insert(&mut self, insert: &Insert) -> Result<Action, SqlError> {
         let Insert { columns, rows, .. } = insert;
         let stream = insert.stream.clone();
         let schema = self.schemas.get(&stream).filter(|schema| schema.is_declared()).cloned();
@@ -26,10 +25,8 @@ impl Binder<'_> {
             (None, Some(columns)) => self.row(*at, columns, values),
             (None, None) => self.whole_record(*at, values),
         });
-        Ok(match <[Output; 1]>::try_from(records.collect::<Result<Vec<_>, _>>()?) {
-            Ok([record]) => Command::Statement(Statement::Insert { stream, record }),
-            Err(records) => Command::InsertRows { stream, records },
-        })
+        let records = records.collect::<Result<_, _>>()?;
+        Ok(Action::Insert { stream, records })
     }
 
     /// Converts a row for a stream or a table. Without a column list, the values fill the first columns. The others are

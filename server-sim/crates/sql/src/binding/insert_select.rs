@@ -5,8 +5,7 @@ use crate::logical::query::Blocks;
 use crate::syntax::suggest::nearest;
 use crate::values::Type;
 use crate::values::declared::{ColumnType, DeclaredColumn, Scalar};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{Schema, SchemaKind};
+use hstream_query::engine::{Schema, SchemaKind, SqlError};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 
 impl Binder<'_> {

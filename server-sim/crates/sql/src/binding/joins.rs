@@ -8,8 +8,7 @@ use crate::logical::operator_plans::JoinKind;
 use crate::logical::query::Join;
 use crate::syntax::ast::{self, Located};
 use crate::values::record::Column;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::feature;
+use hstream_query::engine::{SqlError, feature};
 use sqlparser::ast::Ident;
 
 impl Binder<'_> {

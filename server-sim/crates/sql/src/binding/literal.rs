@@ -16,8 +16,7 @@ use crate::values::declared::{ColumnType, Scalar};
 use crate::values::interval::Interval;
 use crate::values::number::finite;
 use crate::values::{Type, Value};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::feature;
+use hstream_query::engine::{SqlError, feature};
 use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::{self, ArrayElemTypeDef, DataType, Expr, TypedString};
 

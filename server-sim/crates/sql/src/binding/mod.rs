@@ -1,6 +1,6 @@
 //! Gives syntax trees their meaning: resolves names, checks types and builds the [plan](crate::logical::select).
 //!
-//! A statement has the meaning that its [rules](hstream_query::internal::Rules) give it.
+//! A statement has the meaning that its [rules](hstream_query::engine::Rules) give it.
 
 mod array_arguments;
 mod array_literal;
@@ -76,55 +76,55 @@ use crate::syntax::{ast::Setting, with_cursor, with_either_quantifier};
 pub(crate) use catalog::relation;
 pub(crate) use declaration::check_record;
 pub(crate) use description::describe;
-use hstream_query::engine::{Command, Context, Query, Source, SqlError, Statement};
-use hstream_query::internal::CatalogCommand;
-use hstream_query::internal::{Release, Schema, feature};
+use hstream_query::engine::{
+    Action, Context, Query, QueryCreation, QueryTarget, Release, Schema, Source, SqlError, feature,
+};
 pub(crate) use prepared_read::{is_view_read, view_read};
 pub(crate) use purpose::Purpose;
 pub(crate) use query::MAX_SOURCES;
 use scope::Binder;
 
 /// Parses and binds one statement.
-pub(crate) fn statement(text: &str, context: &Context) -> Result<Command, SqlError> {
+pub(crate) fn statement(text: &str, context: &Context) -> Result<Action, SqlError> {
     if let Some(batch) = batch::statement(text, context) {
         return batch;
     }
     let bind = |text: &str, context: &Context| {
         with_either_quantifier(text, context.rules(), |cursor, source| {
             if let Some(statement) = cursor.table_statement(|name| context.tables.contains_key(name))?
-                && let Some(command) = table::statement(statement, source, context)?
+                && let Some(action) = table::statement(statement, source, context)?
             {
-                return Ok(command);
+                return Ok(action);
             }
             let statement = cursor.statement()?;
             let mut binder = Binder::new(source, context)?;
-            let command = binder.statement(statement)?;
-            if !can_be_long(&command) {
+            let action = binder.statement(statement)?;
+            if !can_be_long(&action) {
                 check_stored_size(text)?;
             }
             if context.waits
                 && !context.is_strict
-                && matches!(command, Command::Statement(Statement::InsertSelect { .. }))
+                && matches!(action, Action::CreateQuery(QueryCreation { into: QueryTarget::Stream, .. }))
             {
                 return Err(source.error(
                     0,
                     "a continuous query has no outcome: with WAIT, INSERT … SELECT needs a table and no EMIT",
                 ));
             }
-            binder.check_parameters().map(|()| command)
+            binder.check_parameters().map(|()| action)
         })
     };
     bind(text, context).map_err(|error| dialect_hint::explain(error, text, context, bind))
 }
 
 /// Whether a statement only reads or appends, so that no node ever stores its text.
-fn can_be_long(command: &Command) -> bool {
+fn can_be_long(action: &Action) -> bool {
     matches!(
-        command,
-        Command::Statement(
-            Statement::Select { emits: false, .. } | Statement::Insert { .. } | Statement::Explain(_)
-        ) | Command::InsertRows { .. }
-            | Command::Catalog(CatalogCommand::DescribeSelect(_))
+        action,
+        Action::Select { emits: false, .. }
+            | Action::Insert { .. }
+            | Action::Explain(_)
+            | Action::DescribeSelect(_)
     )
 }
 

@@ -8,8 +8,7 @@ use crate::syntax::SERVER_OPTIONS;
 use crate::syntax::ast::Setting;
 use crate::syntax::suggest::{listed, nearest};
 use crate::values::Value;
-use hstream_query::engine::{Command, Options, SqlError};
-use hstream_query::internal::CatalogCommand;
+use hstream_query::engine::{Action, Options, SqlError};
 use hstreamdb_proto::annotations::MAX_WINDOW_SECS;
 use hstreamdb_proto::management::AlterStreamRequest;
 use hstreamdb_proto::parse::size;
@@ -128,17 +127,14 @@ impl Binder<'_> {
     }
 
     /// Binds `ALTER STREAM`.
-    pub(super) fn alter_stream(&mut self, name: String, settings: &[Setting]) -> Result<Command, SqlError> {
+    pub(super) fn alter_stream(&mut self, name: String, settings: &[Setting]) -> Result<Action, SqlError> {
         let Limits { duration_secs, retention_bytes, idempotency_window_secs } = self.limits(settings)?;
-        Ok(match idempotency_window_secs {
-            None => Command::AlterStream { name, duration_secs, retention_bytes },
-            Some(_) => Command::Catalog(CatalogCommand::AlterStream(AlterStreamRequest {
-                stream_name: name,
-                backlog_duration_secs: duration_secs,
-                retention_bytes,
-                idempotency_window_secs,
-            })),
-        })
+        Ok(Action::AlterStream(AlterStreamRequest {
+            stream_name: name,
+            backlog_duration_secs: duration_secs,
+            retention_bytes,
+            idempotency_window_secs,
+        }))
     }
 
     pub(super) fn limits(&mut self, settings: &[Setting]) -> Result<Limits, SqlError> {

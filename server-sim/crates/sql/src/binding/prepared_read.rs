@@ -7,8 +7,7 @@ use crate::expressions::Expression;
 use crate::logical::query::Blocks;
 use crate::logical::select::{Item, Select};
 use crate::logical::upkeep::ViewPlan;
-use hstream_query::engine::{Context, Query, SqlError};
-use hstream_query::internal::ParameterSet;
+use hstream_query::engine::{Context, ParameterSet, Query, SqlError};
 use hstreamdb_proto::sql_error::Fault;
 
 /// The [attachment](Context::attachment) of a `SELECT` that a view can answer by itself.

@@ -16,7 +16,7 @@ use crate::logical::select::SortKey;
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::{Type, Types, Value};
 use hstream_query::engine::SqlError;
-use hstream_query::internal::feature::CORRECTIONS;
+use hstream_query::engine::feature::CORRECTIONS;
 use hstreamdb_proto::sql_error::SqlState;
 use hstreamdb_proto::sql_value::pg_input;
 use sqlparser::ast::{AccessExpr, Expr, Subscript};

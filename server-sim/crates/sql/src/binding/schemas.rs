@@ -10,8 +10,7 @@ use crate::syntax::ast;
 use crate::values::declared::{ColumnType, DeclaredColumn};
 use crate::values::record::Column;
 use crate::values::{Type, Types};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{Schema, SchemaColumn, SchemaKind, feature};
+use hstream_query::engine::{Schema, SchemaColumn, SchemaKind, SqlError, feature};
 use std::sync::Arc;
 
 /// The tables that a query names, at any depth.

@@ -12,8 +12,7 @@ use crate::syntax::SERIES_VALUE;
 use crate::syntax::ast::Located;
 use crate::values::declared::Scalar;
 use crate::values::{Type, Types};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{ZoneUse, feature};
+use hstream_query::engine::{SqlError, ZoneUse, feature};
 use sqlparser::ast::{Expr, Ident};
 
 const MISPLACED: &str = "GENERATE_SERIES gives rows in strict mode, so a SELECT without groups or OVER can select it once, \

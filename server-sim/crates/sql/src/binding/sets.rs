@@ -15,8 +15,7 @@ use crate::logical::series::BOUNDS;
 use crate::syntax::ast::{self, SetOperator};
 use crate::values::record::Column;
 use crate::values::{Type, Types, Value};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{Feature, feature};
+use hstream_query::engine::{Feature, SqlError, feature};
 use hstreamdb_proto::sql_error::Fault;
 
 /// Maximum number of tables in one `FROM` of a continuous query.

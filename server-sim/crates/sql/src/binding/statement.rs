@@ -1,4 +1,4 @@
-//! Binds statements to the commands of the engine interface.
+//! Binds statements to the actions of the engine interface.
 
 use super::options::{Configurable, Limits, is_stream_only, is_unlimited_time};
 use super::purpose::Purpose;
@@ -8,30 +8,28 @@ use crate::syntax::ast::{Select, Setting};
 use crate::syntax::statement_ast::{self as ast, Create};
 use crate::syntax::table::CreateTable;
 use crate::values::Value;
-use hstream_query::engine::{Command, Kind, Options, SqlError, Statement};
-use hstream_query::internal::{CatalogCommand, SchemaKind};
+use hstream_query::engine::{
+    Action, Kind, Options, QueryCreation, QueryTarget, SchemaKind, SqlError, StreamCreation,
+};
+use hstreamdb_proto::api::CreateConnectorRequest;
 use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::ast::Expr;
 use std::sync::Arc;
 use std::time::Duration;
 
+const NOT_EXPLAINABLE: &str = "EXPLAIN is for queries: SELECT …, CREATE STREAM … AS …, CREATE VIEW …";
+
 impl Binder<'_> {
-    pub(super) fn statement(&mut self, statement: ast::Statement) -> Result<Command, SqlError> {
-        let statement = match statement {
-            ast::Statement::Plain(command) => return Ok(command),
-            ast::Statement::AlterStream(name, settings) => return self.alter_stream(name, &settings),
+    pub(super) fn statement(&mut self, statement: ast::Statement) -> Result<Action, SqlError> {
+        match statement {
+            ast::Statement::Plain(action) => Ok(action),
+            ast::Statement::AlterStream(name, settings) => self.alter_stream(name, &settings),
             ast::Statement::AlterColumns(name, actions) => {
                 let changes = actions.into_iter().map(|action| self.column_change(action));
-                return Ok(Command::Catalog(CatalogCommand::AlterColumns(
-                    name,
-                    changes.collect::<Result<_, _>>()?,
-                )));
+                Ok(Action::AlterColumns(name, changes.collect::<Result<_, _>>()?))
             }
-            ast::Statement::Create(create) if create.select.is_none() => return self.create_stream(create),
-            ast::Statement::Create(create) if create.if_not_exists => {
-                return self.create(create).map(Command::IfNotExists);
-            }
-            ast::Statement::Create(create) => self.create(create)?,
+            ast::Statement::Create(create) if create.select.is_none() => self.create_stream(create),
+            ast::Statement::Create(create) => self.create(create),
             ast::Statement::Select(select) => {
                 let emits = select.emit.is_some();
                 let end = select.tokens.end;
@@ -45,62 +43,43 @@ impl Binder<'_> {
                         self.error(end, "DEAD_LETTER_STREAM is for queries that fill a stream or a view")
                     );
                 }
-                Statement::Select { query: plan.root.select.query, emits, options }
+                Ok(Action::Select { query: plan.root.select.query, emits, options })
             }
             ast::Statement::DescribeSelect(select) => {
                 let (plan, _) =
                     self.query(&select, if select.emit.is_some() { Purpose::Stream } else { Purpose::Read })?;
-                return Ok(Command::Catalog(CatalogCommand::DescribeSelect(plan.root.select.query)));
+                Ok(Action::DescribeSelect(plan.root.select.query))
             }
-            ast::Statement::Explain(at, subject) => {
-                match (self.statement(*subject)?, self.rules.standard_syntax) {
-                    (Command::Statement(Statement::InsertSelect { query, .. }), true) => {
-                        Statement::Explain(query)
-                    }
-                    (Command::Statement(subject) | Command::IfNotExists(subject), _) => {
-                        self.explained(at, subject)?
-                    }
-                    _ => return Err(self.not_explainable(at)),
+            ast::Statement::Explain(at, subject) => match self.statement(*subject)? {
+                Action::Select { query, .. } => Ok(Action::Explain(query)),
+                Action::CreateQuery(QueryCreation { into, query, .. })
+                    if into != QueryTarget::Stream || self.rules.standard_syntax =>
+                {
+                    Ok(Action::Explain(query))
                 }
-            }
+                _ => Err(self.error(at, NOT_EXPLAINABLE)),
+            },
             ast::Statement::CreateConnector { name, is_source, target, if_not_exists, config } => {
-                Statement::CreateConnector {
-                    name,
-                    is_source,
-                    target,
-                    if_not_exists,
-                    config: self.config(&config)?,
-                }
+                let r#type = if is_source { "SOURCE" } else { "SINK" }.to_owned();
+                let request = CreateConnectorRequest { name, r#type, target, config: self.config(&config)? };
+                Ok(Action::CreateConnector { request, if_not_exists })
             }
             ast::Statement::InsertSelect { stream, select } => {
                 self.is_definition = true;
                 let at = select.tokens.start;
                 let (plan, options) = self.stored_query(*select, Purpose::Stream)?;
                 self.check_results(at, &stream, &plan)?;
-                Statement::InsertSelect { stream, query: plan.root.select.query, options }
+                let query = plan.root.select.query;
+                Ok(Action::CreateQuery(QueryCreation::new(QueryTarget::Stream, stream, query, options)))
             }
-            ast::Statement::Insert(insert) => return self.insert(&insert),
-        };
-        Ok(Command::Statement(statement))
-    }
-
-    fn explained(&self, at: usize, subject: Statement) -> Result<Statement, SqlError> {
-        match subject {
-            Statement::Select { query, .. }
-            | Statement::CreateStreamAs { query, .. }
-            | Statement::CreateView { query, .. } => Ok(Statement::Explain(query)),
-            _ => Err(self.not_explainable(at)),
+            ast::Statement::Insert(insert) => self.insert(&insert),
         }
     }
 
-    fn not_explainable(&self, at: usize) -> SqlError {
-        self.error(at, "EXPLAIN is for queries: SELECT …, CREATE STREAM … AS …, CREATE VIEW …")
-    }
-
     /// Binds a table without a primary key as a stream that keeps its records.
-    pub(super) fn keyless_table(&mut self, table: CreateTable) -> Result<Command, SqlError> {
+    pub(super) fn keyless_table(&mut self, table: CreateTable) -> Result<Action, SqlError> {
         let CreateTable { target, if_not_exists, columns, options, .. } = table;
-        let mut command = self.create_stream(Create {
+        let mut action = self.create_stream(Create {
             kind: Kind::Stream,
             name: target.name,
             or_replace: false,
@@ -110,16 +89,15 @@ impl Binder<'_> {
             select: None,
             renamed_text: None,
         })?;
-        if let Command::Catalog(CatalogCommand::CreateStream { options, .. }) = &mut command {
+        if let Action::CreateStream(StreamCreation { options, .. }) = &mut action {
             options.duration.get_or_insert(Duration::ZERO);
         }
-        Ok(command)
+        Ok(action)
     }
 
     /// Binds a `CREATE STREAM` without a query.
-    fn create_stream(&mut self, mut create: Create) -> Result<Command, SqlError> {
+    fn create_stream(&mut self, mut create: Create) -> Result<Action, SqlError> {
         let columns = create.columns.take();
-        let if_not_exists = create.if_not_exists;
         let schema = columns.map(|columns| self.declaration(&columns, SchemaKind::Stream)).transpose()?;
         let is_limit = |setting: &mut Setting| {
             is_stream_only(setting) || (self.rules.standard_syntax && is_unlimited_time(setting))
@@ -127,38 +105,29 @@ impl Binder<'_> {
         let limits: Vec<Setting> = create.options.extract_if(.., is_limit).collect();
         let Limits { duration_secs: unlimited_time, retention_bytes, idempotency_window_secs } =
             self.limits(&limits)?;
-        let (name, mut options) = match self.create(create)? {
-            Statement::CreateStream { name, options } => (name, options),
-            other => return Ok(Command::Statement(other)),
+        let mut creation = match self.create(create)? {
+            Action::CreateStream(creation) => creation,
+            other => return Ok(other),
         };
-        if unlimited_time.is_some() && options.duration.replace(Duration::ZERO).is_some() {
+        if unlimited_time.is_some() && creation.options.duration.replace(Duration::ZERO).is_some() {
             return Err(self.error(
                 limits.first().map_or(0, |limit| limit.at),
                 SqlState::DuplicateColumn.fault("DURATION is given twice"),
             ));
         }
-        Ok(match retention_bytes {
-            _ if schema.is_some() || idempotency_window_secs.is_some() => {
-                Command::Catalog(CatalogCommand::CreateStream {
-                    name,
-                    schema: schema.map(Arc::new),
-                    options,
-                    retention_bytes,
-                    idempotency_window_secs,
-                    if_not_exists,
-                })
-            }
-            Some(retention_bytes) => {
-                Command::CreateLimitedStream { name, options, retention_bytes, if_not_exists }
-            }
-            None if if_not_exists => Command::IfNotExists(Statement::CreateStream { name, options }),
-            None => Command::Statement(Statement::CreateStream { name, options }),
-        })
+        let schema = schema.map(Arc::new);
+        Ok(Action::CreateStream(StreamCreation {
+            schema,
+            retention_bytes,
+            idempotency_window_secs,
+            ..creation
+        }))
     }
 
-    fn create(&mut self, create: Create) -> Result<Statement, SqlError> {
+    fn create(&mut self, create: Create) -> Result<Action, SqlError> {
         self.is_definition = true;
-        let Create { kind, name, or_replace, options: settings, select, renamed_text, .. } = create;
+        let Create { kind, name, or_replace, if_not_exists, options: settings, select, renamed_text, .. } =
+            create;
         // The query's text starts at SELECT, so it cannot depend on anything before it.
         let is_for_query = |setting: &&Setting| {
             ["GRACE", "KEEP", "TTL", "IDLE_TIMEOUT", "TIME_ZONE", "OFFSET", "CHANGE_COLUMN", "CHANGE_KEY"]
@@ -182,7 +151,12 @@ impl Binder<'_> {
             ];
             let at = settings.last().map_or(0, |last| last.value.tokens.end + 1);
             return match misplaced.iter().find(|(_, is_set)| *is_set) {
-                None => Ok(Statement::CreateStream { name, options: before }),
+                None => Ok(Action::CreateStream(StreamCreation {
+                    name,
+                    options: before,
+                    if_not_exists,
+                    ..StreamCreation::default()
+                })),
                 Some((option, _)) => {
                     Err(self.error(at, format!("{option} is for streams that a query fills")))
                 }
@@ -194,14 +168,12 @@ impl Binder<'_> {
             self.stored_query(*select, if kind == Kind::View { Purpose::View } else { Purpose::Stream })?;
         let mut query = plan.root.select.query;
         query.text = renamed_text.unwrap_or(query.text);
-        match kind {
-            // Otherwise the planner decides this, because it knows which sources are views.
-            Kind::View if !query.is_grouped && self.rules.view_is_one_grouping => {
-                Err(self.error(at, VIEW_NEEDS_GROUPS))
-            }
-            Kind::View => Ok(Statement::CreateView { name, query, options, or_replace }),
-            _ => Ok(Statement::CreateStreamAs { name, query, options, or_replace }),
+        // Otherwise the planner decides this, because it knows which sources are views.
+        if kind == Kind::View && !query.is_grouped && self.rules.view_is_one_grouping {
+            return Err(self.error(at, VIEW_NEEDS_GROUPS));
         }
+        let into = if kind == Kind::View { QueryTarget::View } else { QueryTarget::NewStream };
+        Ok(Action::CreateQuery(QueryCreation { into, name, query, options, or_replace, if_not_exists }))
     }
 
     /// Binds a query that runs until it is terminated.

@@ -5,7 +5,7 @@ use crate::expressions::functions::time_input::{TimeReader, order_error};
 use crate::values::declared::Scalar;
 use crate::values::{Type, Value};
 use chrono::TimeDelta;
-use hstream_query::internal::ZoneUse;
+use hstream_query::engine::ZoneUse;
 use hstreamdb_proto::sql_error::Fault;
 use std::borrow::Cow;
 

@@ -11,8 +11,7 @@ use crate::values::declared::{ColumnType, Scalar};
 use crate::values::interval::{DAY, Interval, SECOND, Unit};
 use crate::values::{Type, Types, Value};
 use chrono::{TimeDelta, Utc};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::ZoneUse;
+use hstream_query::engine::{SqlError, ZoneUse};
 
 /// The functions that only read the calendar or the clock of their argument.
 const OF_WALL_CLOCK: [&str; 15] = [

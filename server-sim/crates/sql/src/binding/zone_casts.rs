@@ -18,8 +18,7 @@ use crate::expressions::functions::{Function, iso_timestamp};
 use crate::values::declared::{ColumnType, Scalar};
 use crate::values::time::{Zone, wall_clock};
 use crate::values::{Type, Types, Value};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::ZoneUse;
+use hstream_query::engine::{SqlError, ZoneUse};
 
 type Done = Result<(), SqlError>;
 

@@ -2,7 +2,7 @@
 
 use super::objects::{self, PG_CATALOG, PUBLIC};
 use super::rows::{Rows, UNSET, number, text};
-use hstream_query::internal::{Relation, RelationKind, Session};
+use hstream_query::engine::{Relation, RelationKind, Session};
 
 const NORMAL: &str = "n";
 const AUTOMATIC: &str = "a";

@@ -8,7 +8,7 @@ use super::{ONLY_IN_READS, privileges};
 use crate::expressions::Operation;
 use crate::expressions::function_entry::{Compiled, Function, Kernel, MAX_BYTES, Outcome, TOO_LONG};
 use crate::values::{Types, Value, quoted};
-use hstream_query::internal::{Relation, Session, SessionUse};
+use hstream_query::engine::{Relation, Session, SessionUse};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_type::Base::{
     self, Bool, Int4, Int8, Name, NodeTree, Oid, RegClass, RegNamespace, RegProc, RegRole, RegType, Text,

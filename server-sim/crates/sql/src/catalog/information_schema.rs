@@ -5,7 +5,7 @@ use super::pg_types::{self, COLLATIONS};
 use super::privileges;
 use super::rows::{Rows, UNSET, number, text};
 use crate::values::Value;
-use hstream_query::internal::{Relation, RelationColumn, RelationKind, Session};
+use hstream_query::engine::{Relation, RelationColumn, RelationKind, Session};
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 
 /// The `character_octet_length` of a string without a limit.

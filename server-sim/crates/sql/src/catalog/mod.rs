@@ -27,8 +27,7 @@ mod settings;
 mod statistics;
 
 use bytes::Bytes;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{Relation, Session, SessionUse};
+use hstream_query::engine::{Relation, Session, SessionUse, SqlError};
 use objects::PG_CATALOG;
 use std::sync::OnceLock;
 

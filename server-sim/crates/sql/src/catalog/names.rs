@@ -4,7 +4,7 @@ use super::keywords;
 use super::objects::{self, NAMESPACES, PG_CATALOG, PUBLIC, ROLE};
 use super::pg_types::FUNCTIONS;
 use crate::values::Value;
-use hstream_query::internal::{IndexDefinition, Relation, Session};
+use hstream_query::engine::{IndexDefinition, Relation, Session};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_type::{Base, PgType};
 

@@ -1,6 +1,6 @@
 //! The schemas and relations that a session sees. The catalog's own have the columns and OIDs of PostgreSQL 15.
 
-use hstream_query::internal::{Relation, RelationColumn, RelationKind, Session};
+use hstream_query::engine::{Relation, RelationColumn, RelationKind, Session};
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;

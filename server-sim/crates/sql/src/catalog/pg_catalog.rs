@@ -6,7 +6,7 @@ use super::pg_types::{self, COLLATIONS};
 use super::rows::{Rows, TRUE, UNSET, number, text};
 use super::{dependencies, keywords, settings, statistics};
 use crate::values::Value;
-use hstream_query::internal::{Relation, RelationColumn, RelationKind, Session};
+use hstream_query::engine::{Relation, RelationColumn, RelationKind, Session};
 use hstreamdb_proto::sql_value::pg_type::PgType;
 
 const HEAP: u32 = 2;

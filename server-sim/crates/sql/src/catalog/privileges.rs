@@ -4,7 +4,7 @@ use super::names::{self, oid, reference};
 use super::objects::{self, PUBLIC, ROLE};
 use crate::expressions::function_entry::Outcome;
 use crate::values::Value;
-use hstream_query::internal::Session;
+use hstream_query::engine::Session;
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_type::Base::{RegClass, RegNamespace, RegRole};
 

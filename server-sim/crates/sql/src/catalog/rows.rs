@@ -2,8 +2,7 @@
 
 use crate::values::{Type, Value, record, struct_codec};
 use bytes::Bytes;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{Cause, Relation, RelationColumn, Session};
+use hstream_query::engine::{Cause, Relation, RelationColumn, Session, SqlError};
 
 /// NULL, or in a column without NULLs 0, FALSE or the empty string.
 pub(super) const UNSET: Value<'static> = Value::Null;

@@ -3,7 +3,7 @@
 use super::rows::{Rows, UNSET, text};
 use crate::values::interval::Interval;
 use crate::values::{Value, quoted};
-use hstream_query::internal::Session;
+use hstream_query::engine::Session;
 use hstream_zone::Zone;
 use std::time::SystemTime;
 

@@ -3,7 +3,7 @@
 use super::objects::{self, PUBLIC, ROLE, database_oid};
 use super::rows::{Rows, UNSET, number, text};
 use crate::values::Value;
-use hstream_query::internal::{Relation, RelationKind, Session};
+use hstream_query::engine::{Relation, RelationKind, Session};
 
 pub(super) fn fill(name: &str, session: &Session, rows: &mut Rows<'_>) {
     match Vec::from_iter(name.split('_').skip(2))[..] {

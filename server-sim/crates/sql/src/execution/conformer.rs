@@ -2,8 +2,7 @@
 
 use crate::values::declared::{DeclaredColumn, conform};
 use crate::values::record::{self, Records};
-use hstream_query::engine::{Rows, SqlError};
-use hstream_query::internal::{Cause, Conformer, Schema};
+use hstream_query::engine::{Cause, Conformer, Rows, Schema, SqlError};
 
 /// See [`Engine::conformer`](hstream_query::Engine::conformer).
 pub(crate) fn conformer(schema: &Schema) -> Result<Conformer, SqlError> {

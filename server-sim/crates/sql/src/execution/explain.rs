@@ -85,11 +85,11 @@ pub(super) fn steps(select: &Select, ends: bool) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use crate::testing;
-    use hstream_query::engine::Statement;
+    use hstream_query::engine::Action;
 
     fn explained(text: &str) -> String {
         match testing::parsed(&format!("EXPLAIN {text}")).unwrap() {
-            Statement::Explain(query) => testing::plan_text(&query).unwrap(),
+            Action::Explain(query) => testing::plan_text(&query).unwrap(),
             other => panic!("{other:?}"),
         }
     }

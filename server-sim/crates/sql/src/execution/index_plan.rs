@@ -10,10 +10,9 @@ use crate::operators::clock_filter::is_volatile;
 use crate::planning::{self, Finite};
 use crate::state::index::Index;
 use crate::values::Types;
-use hstream_query::engine::{Context, Query, Source, SqlError};
-use hstream_query::internal::IndexedSource;
+use hstream_query::engine::{Context, IndexedSource, Query, Source, SqlError};
 
-/// See [`Internals::volatile_columns`](hstream_query::internal::Internals::volatile_columns).
+/// See [`Engine::volatile_columns`](hstream_query::engine::Engine::volatile_columns).
 pub(crate) fn volatile_columns(view: &Query, context: &Context) -> Result<Vec<String>, SqlError> {
     let items = binding::blocks(view, context, Purpose::View)?.root.select.items.into_iter();
     let volatile = items.filter_map(|item| match item {
@@ -23,7 +22,7 @@ pub(crate) fn volatile_columns(view: &Query, context: &Context) -> Result<Vec<St
     Ok(volatile.collect())
 }
 
-/// See [`Internals::indexed_plan`](hstream_query::internal::Internals::indexed_plan).
+/// See [`Engine::indexed_plan`](hstream_query::engine::Engine::indexed_plan).
 pub(crate) fn describe(
     query: &Query,
     context: &Context,

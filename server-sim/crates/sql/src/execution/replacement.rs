@@ -7,8 +7,7 @@ use crate::logical::select::{Aggregate, Item, Select};
 use crate::operators::pipeline::CurrentResults;
 use crate::planning;
 use crate::syntax::words::words;
-use hstream_query::engine::{Context, Query};
-use hstream_query::internal::{Replacement, Schema, SchemaColumn, SchemaKind, Withdrawal};
+use hstream_query::engine::{Context, Query, Replacement, Schema, SchemaColumn, SchemaKind, Withdrawal};
 
 /// Plans the withdrawal of a query's results, if it has `CHANGE_COLUMN` and no `LIMIT`.
 pub(crate) fn withdrawal(query: &Query, context: &Context) -> Option<Withdrawal> {

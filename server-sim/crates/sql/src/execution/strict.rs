@@ -1,9 +1,7 @@
 //! Turns the failed rows of a strict statement into errors.
 
 use crate::operators::failures::Failures;
-use hstream_query::engine::{Context, RowError, Rows, SqlError};
-use hstream_query::internal::Cause;
-use hstream_query::internal::state_of;
+use hstream_query::engine::{Cause, Context, RowError, Rows, SqlError, state_of};
 use hstreamdb_proto::sql_error::Fault;
 use std::collections::HashMap;
 

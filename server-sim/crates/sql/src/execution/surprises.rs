@@ -1,8 +1,7 @@
 //! Reports the expressions of a finite `SELECT` whose result differs from PostgreSQL's.
 
 use bytes::Bytes;
-use hstream_query::engine::{RowSet, SqlError};
-use hstream_query::internal::{RowSnapshot, Warning};
+use hstream_query::engine::{RowSet, RowSnapshot, SqlError, Warning};
 use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 
@@ -56,7 +55,7 @@ impl RowSet for WarnedRows {
         vec![self.warning.clone()]
     }
 
-    fn notices(&self) -> &[hstream_query::internal::Notice] {
+    fn notices(&self) -> &[hstream_query::Notice] {
         self.rows.notices()
     }
 

@@ -7,8 +7,7 @@ use crate::logical::key_ranges::bounds;
 use crate::planning::{self, ReadColumns, SourceFilter};
 use crate::values::record::HIDDEN;
 use crate::values::{Type, Types, Value};
-use hstream_query::engine::{Context, Query, Source, SqlError};
-use hstream_query::internal::{Schema, ViewFetch};
+use hstream_query::engine::{Context, Query, Schema, Source, SqlError, ViewFetch};
 use std::collections::BTreeSet;
 
 /// Maximum size of the constants for one view, which stays below the limit for parameters.

@@ -3,7 +3,7 @@
 use crate::expressions::Expression;
 use crate::values::Value;
 use chrono::{SubsecRound as _, Utc};
-use hstream_query::internal::step_limit;
+use hstream_query::step_limit;
 use hstreamdb_proto::sql_error::Fault;
 use std::ops::Range;
 use std::sync::LazyLock;

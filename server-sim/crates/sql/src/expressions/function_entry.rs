@@ -1,7 +1,7 @@
 //! The definition of a scalar function: its names, types, documentation and implementation.
 
 use crate::values::{Types, Value};
-use hstream_query::internal::Release;
+use hstream_query::engine::Release;
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::fmt;
 use std::sync::Arc;

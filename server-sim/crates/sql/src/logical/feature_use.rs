@@ -1,13 +1,12 @@
-//! Records the [features](hstream_query::internal::feature) that the plan of a query uses.
+//! Records the [features](hstream_query::engine::feature) that the plan of a query uses.
 //!
 //! The operators of a continuous query and their order are part of its stored state. A stored query may therefore use
 //! only the features with which it was created.
 
 use crate::expressions::functions::INTERVAL_KEY;
 use crate::expressions::{Expression, Operation};
-use hstream_query::engine::Context;
-use hstream_query::internal::feature::EQUAL_INTERVALS;
-use hstream_query::internal::{Feature, FeatureNames};
+use hstream_query::engine::feature::EQUAL_INTERVALS;
+use hstream_query::engine::{Context, Feature, FeatureNames};
 use std::cell::RefCell;
 
 /// The features that a query may use, and those that it has used so far.
@@ -72,7 +71,7 @@ impl FeatureUse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use hstream_query::internal::feature::TABLE;
+    use hstream_query::engine::feature::TABLE;
 
     #[test]
     fn only_allowed_features_are_used_and_only_used_ones_are_stored() {

@@ -10,7 +10,7 @@ use crate::logical::table::TablePlan;
 use crate::values::Types;
 use crate::values::record::Column;
 use bytes::Bytes;
-use hstream_query::internal::Release;
+use hstream_query::engine::Release;
 use std::sync::Arc;
 
 /// In the expressions of a block, the column with this index plus `n` is the value of [`Block::calls`]`[n]`.

@@ -8,8 +8,7 @@ use crate::expressions::window::Window;
 use crate::logical::upkeep::ViewPlan;
 use crate::values::declared::ColumnType;
 use crate::values::record::Column;
-use hstream_query::engine::Query;
-use hstream_query::internal::Rules;
+use hstream_query::engine::{Query, Rules};
 
 /// A bound `SELECT`.
 #[derive(Debug)]

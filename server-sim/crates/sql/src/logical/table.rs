@@ -5,7 +5,7 @@ use crate::state::state_codec;
 use crate::values::declared::{DeclaredColumn, Scalar};
 use crate::values::{Types, Value, change, record};
 use chrono::{DateTime, Utc};
-use hstream_query::internal::{Lineage, Schema};
+use hstream_query::engine::{Lineage, Schema};
 use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 

@@ -3,7 +3,7 @@
 use crate::expressions::Expression;
 use crate::operators::results::NO_VALUE;
 use crate::values::Value;
-use hstream_query::internal::{state_of, tagged};
+use hstream_query::engine::{state_of, tagged};
 use hstreamdb_proto::sql_error::Fault;
 
 /// The reason, number and last message of each kind of failure.

@@ -1,8 +1,7 @@
 //! Ends a continuous query after a number of results.
 
 use bytes::Bytes;
-use hstream_query::engine::{Operator, Rows, ShardProgress, SqlError, Step};
-use hstream_query::internal::{Cause, Holdup};
+use hstream_query::engine::{Cause, Holdup, Operator, Rows, ShardProgress, SqlError, Step};
 use hstream_query::part_of;
 use std::time::Duration;
 

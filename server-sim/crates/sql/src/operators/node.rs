@@ -5,8 +5,8 @@ use crate::operators::results::Results;
 use crate::operators::view_rows::Source;
 use crate::state::changes::Changes;
 use crate::state::watermark::Watermark;
-use hstream_query::engine::{ShardProgress, SqlError};
-use hstream_query::internal::{IndexKey, scaled};
+use hstream_query::engine::{IndexKey, ShardProgress, SqlError};
+use hstream_query::scaled;
 use std::sync::LazyLock;
 
 /// An operator stops producing rows at about this size, and continues in the next step.

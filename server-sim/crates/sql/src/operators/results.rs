@@ -8,9 +8,8 @@ use crate::values::Value;
 use crate::values::record::{self, RecordPosition, Records};
 use crate::values::struct_codec;
 use bytes::Bytes;
-use hstream_query::engine::{Output, RowError, SqlError, Step};
-use hstream_query::internal::Cause;
-use hstream_query::internal::step_limit;
+use hstream_query::engine::{Cause, Output, RowError, SqlError, Step};
+use hstream_query::step_limit;
 use hstreamdb_proto::sql_error::Fault;
 use std::sync::LazyLock;
 

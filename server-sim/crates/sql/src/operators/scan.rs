@@ -6,8 +6,7 @@ use crate::operators::clock_filter::is_volatile;
 use crate::operators::results::{NO_VALUE, Results, WHERE_FAILED};
 use crate::values::record::{Column, Columns, Records};
 use crate::values::struct_codec::FieldOrder;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 use std::ops::Range;
 
 /// In a smaller chunk, learning the order of the fields costs more than it saves.

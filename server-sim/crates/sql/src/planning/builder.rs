@@ -19,8 +19,7 @@ use crate::operators::results::refused;
 use crate::state::watermark::GRACE_MS;
 use crate::values::record::Column;
 use chrono::{DateTime, Utc};
-use hstream_query::engine::{Context, SqlError};
-use hstream_query::internal::FeatureNames;
+use hstream_query::engine::{Context, FeatureNames, SqlError};
 use hstream_query::state_prefix;
 use std::collections::{BTreeSet, HashMap};
 

@@ -11,8 +11,7 @@ use crate::logical::upkeep::{Upkeep, ViewPlan};
 use crate::operators::clock_filter::{ClockFilter, can_follow_clock, is_volatile};
 use crate::operators::pipeline::Clocks;
 use crate::values::record::{Column, hidden_field};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::feature;
+use hstream_query::engine::{SqlError, feature};
 
 /// A condition and its text.
 pub(super) type Condition = (Expression, String);

@@ -12,8 +12,7 @@ use crate::logical::select::Item;
 use crate::operators::clock_filter::is_volatile;
 use crate::operators::pipeline::Stage;
 use crate::values::record::{Column, HIDDEN};
-use hstream_query::engine::{Context, Query, Source, SqlError};
-use hstream_query::internal::feature;
+use hstream_query::engine::{Context, Query, Source, SqlError, feature};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 

@@ -12,8 +12,7 @@ use crate::operators::node::{InterimRows, Node};
 use crate::operators::pipeline::{Clocks, CommitGate, OldRows, SourceScan, Stage, TableChanges};
 use crate::operators::results::refused;
 use crate::values::record::Column;
-use hstream_query::engine::{Context, Query, Source, SqlError};
-use hstream_query::internal::feature;
+use hstream_query::engine::{Context, Query, Source, SqlError, feature};
 use std::cell::Cell;
 
 /// The settings of a query that follows a table, directly or in a copy of a view.

@@ -12,8 +12,7 @@ use crate::expressions::Expression;
 use crate::logical::operator_plans::JoinKind;
 use crate::logical::query::{Block, Join, Rows, Table};
 use crate::operators::node::Mode;
-use hstream_query::engine::{Context, Source};
-use hstream_query::internal::feature;
+use hstream_query::engine::{Context, Source, feature};
 use std::collections::BTreeSet;
 
 /// An equality between a value of one table and a value of others.

@@ -5,8 +5,7 @@ use crate::Sql;
 use crate::testing::{RAW, field_values, plain_members, record};
 use bytes::Bytes;
 use hstream_query::Engine as _;
-use hstream_query::engine::{Context, Rows, SqlError};
-use hstream_query::internal::{Schema, SchemaColumn, SchemaKind};
+use hstream_query::engine::{Context, Rows, Schema, SchemaColumn, SchemaKind, SqlError};
 
 /// Streams by name, each with its records as JSON.
 pub(super) type Streams = Vec<(String, Vec<String>)>;

@@ -151,19 +151,19 @@ fn is_starred(block: &Block, field: &str) -> bool {
 mod tests {
     use crate::Sql;
     use hstream_query::Engine as _;
-    use hstream_query::engine::{Command, Context, Dialect, Statement};
+    use hstream_query::engine::{Action, Context, Dialect, QueryCreation};
 
     fn key(select: &str) -> Option<String> {
         let context = Context::new(Dialect::STANDARD);
         let parsed = Sql.parse(&format!("CREATE VIEW v AS {select};"), &context).unwrap();
-        let Command::Statement(Statement::CreateView { query, .. }) = parsed else { panic!("{select}") };
+        let Action::CreateQuery(QueryCreation { query, .. }) = parsed else { panic!("{select}") };
         Sql.key_columns(&query, &context).unwrap().map(|key| key.join(" "))
     }
 
     #[test]
     fn a_view_that_filters_another_has_its_key() {
         let parse = |select: &str| match crate::testing::parsed(&format!("CREATE VIEW v AS {select}")) {
-            Ok(Statement::CreateView { query, .. }) => query,
+            Ok(Action::CreateQuery(QueryCreation { query, .. })) => query,
             other => panic!("{other:?}"),
         };
         let mut context = Context::new(Dialect::STANDARD);

@@ -38,9 +38,7 @@ use crate::logical::query::{Blocks, names};
 use crate::operators::node::Mode;
 use crate::operators::pipeline::{Pipeline, Schedule};
 use builder::Graph;
-use hstream_query::engine::{Context, Query, SqlError};
-use hstream_query::internal::Binding;
-use hstream_query::internal::FeatureNames;
+use hstream_query::engine::{Binding, Context, FeatureNames, Query, SqlError};
 use stack::Stack;
 use view_uses::ViewUses;
 

@@ -22,8 +22,7 @@ use crate::operators::pipeline::{Clocks, Stage, ViewCopy};
 use crate::operators::results::refused;
 use crate::operators::sort;
 use crate::values::record::{Column, hidden_field};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::feature;
+use hstream_query::engine::{SqlError, feature};
 
 const MISPLACED_KEEP: &str = "KEEP is for a view of final results; TTL is for rows that can still change";
 const NO_APPEND_TIME: &str = "the rows of a view have no append time, so @time and windows by append time cannot read them: use a time column of the view";

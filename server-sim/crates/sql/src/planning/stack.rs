@@ -4,8 +4,7 @@ use super::builder::Builder;
 use super::following::{has_ttl, reads_origin};
 use crate::logical::query::Blocks;
 use crate::operators::pipeline::Pipeline;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::ViewTraits;
+use hstream_query::engine::{SqlError, ViewTraits};
 use std::ops::Range;
 
 #[derive(Debug, Default)]

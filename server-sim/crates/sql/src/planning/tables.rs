@@ -24,8 +24,7 @@ use crate::operators::results::refused;
 use crate::values::Value;
 use bytes::Bytes;
 use chrono::{DateTime, Utc};
-use hstream_query::engine::{Context, Source, SqlError};
-use hstream_query::internal::feature;
+use hstream_query::engine::{Context, Source, SqlError, feature};
 use std::collections::HashMap;
 use std::ops::Range;
 

@@ -5,7 +5,9 @@ use crate::testing::{self, States, object, plain_members};
 use crate::values::record;
 use crate::values::struct_codec;
 use bytes::Bytes;
-use hstream_query::engine::{Command, Context, Dialect, Operator, Query, Rows, Source, SqlError, Statement};
+use hstream_query::engine::{
+    Action, Context, Dialect, Operator, Query, QueryCreation, Rows, Source, SqlError,
+};
 use hstream_query::{Engine, state_prefix};
 
 /// Records that are appended to a stream at a time.
@@ -17,9 +19,7 @@ pub(super) fn context() -> Context {
 
 pub(super) fn parse(text: &str) -> Result<Query, SqlError> {
     match Sql.parse(text, &context())? {
-        Command::Statement(Statement::Select { query, .. } | Statement::CreateView { query, .. }) => {
-            Ok(query)
-        }
+        Action::Select { query, .. } | Action::CreateQuery(QueryCreation { query, .. }) => Ok(query),
         other => panic!("{other:?}"),
     }
 }

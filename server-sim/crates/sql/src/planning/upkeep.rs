@@ -15,8 +15,7 @@ use crate::operators::clock_filter::{can_follow_clock, is_volatile};
 use crate::operators::over::MAX_UPDATED_FRAME_ROWS;
 use crate::values::Value;
 use crate::values::record::Column;
-use hstream_query::engine::{Context, Source};
-use hstream_query::internal::feature;
+use hstream_query::engine::{Context, Source, feature};
 use std::ops::Range;
 
 /// The `KEEP` of windows whose results count towards rows that are never evicted.

@@ -5,8 +5,7 @@ use crate::logical::query::{Block, Rows};
 use crate::values::Value;
 use crate::values::declared::DeclaredColumn;
 use crate::values::record::Column;
-use hstream_query::engine::Context;
-use hstream_query::internal::{Schema, SchemaKind};
+use hstream_query::engine::{Context, Schema, SchemaKind};
 use std::sync::Arc;
 
 /// Returns the declaration that each row of a table must fit.

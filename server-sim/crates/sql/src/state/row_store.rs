@@ -6,7 +6,7 @@ use super::packed_row::{Field, Names, append_default, pack};
 use super::row_tree::RowTree;
 use super::state_codec::{sized, write_sized};
 use crate::values::Value;
-use hstream_query::internal::IndexKey;
+use hstream_query::engine::IndexKey;
 use std::sync::Arc;
 
 /// A buffer keeps at most this capacity.

@@ -9,7 +9,7 @@ use crate::values::interval::{DAY, Interval};
 use crate::values::number::{finite, to_decimal, to_float};
 use crate::values::struct_codec::{varint, write_varint};
 use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime, Timelike as _};
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 use hstreamdb_proto::label;
 
 /// Type tags, the first byte of an encoded value.

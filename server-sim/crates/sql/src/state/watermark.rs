@@ -5,8 +5,7 @@
 use crate::state::jump::{CONFIRMING_ROWS, Jump};
 use crate::state::lag_clock::LagClock;
 use crate::state::state_codec::{signed, write_signed};
-use hstream_query::engine::ShardProgress;
-use hstream_query::internal::Holdup;
+use hstream_query::engine::{Holdup, ShardProgress};
 use std::collections::BTreeMap;
 
 /// Default idle timeout.

@@ -4,8 +4,7 @@ use super::columns::ColumnName;
 use super::cursor::Cursor;
 use super::keywords::{is_any_word, is_word};
 use super::statement_ast::{ColumnAction, Statement};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{ColumnChange, ColumnEdit};
+use hstream_query::engine::{ColumnChange, ColumnEdit, SqlError};
 use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::tokenizer::Token;
 

@@ -114,7 +114,7 @@ pub(crate) struct Table {
     /// Whether its name follows `public.`, so that it is no query of `WITH`.
     pub(crate) has_schema: bool,
     /// The relation of PostgreSQL's catalog that has its name.
-    pub(crate) catalog: Option<&'static hstream_query::internal::Relation>,
+    pub(crate) catalog: Option<&'static hstream_query::engine::Relation>,
 }
 
 impl Table {

@@ -2,8 +2,7 @@
 
 use super::cursor::Cursor;
 use crate::catalog::objects::{INFORMATION_SCHEMA, PG_CATALOG, declared, table_function, yields};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Relation;
+use hstream_query::engine::{Relation, SqlError};
 use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::tokenizer::Token;
 

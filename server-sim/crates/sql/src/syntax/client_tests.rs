@@ -2,8 +2,7 @@
 
 use super::statement_ast::Statement;
 use super::{lexer, with_cursor};
-use hstream_query::engine::{self, Command, Dialect};
-use hstream_query::internal::CatalogCommand;
+use hstream_query::engine::{self, Action, Dialect};
 use hstream_testkit::sample;
 use hstreamdb_proto::parse::sql::{self, StatementKind, TokenKind};
 use proptest::prelude::*;
@@ -57,10 +56,10 @@ fn parsed_kind(text: &str, dialect: Dialect) -> Option<StatementKind> {
         Statement::Select(_) => StatementKind::Select,
         Statement::Explain(..)
         | Statement::DescribeSelect(_)
-        | Statement::Plain(Command::Catalog(CatalogCommand::ShowCreate(..)))
-        | Statement::Plain(
-            Command::Describe(..) | Command::ShowFunctions | Command::Statement(engine::Statement::Show(_)),
-        ) => StatementKind::Inspect,
+        | Statement::Plain(Action::ShowCreate(..))
+        | Statement::Plain(Action::Describe(..) | Action::ShowFunctions | engine::Statement::Show(_)) => {
+            StatementKind::Inspect
+        }
         Statement::InsertSelect { .. } | Statement::Insert(_) => StatementKind::Insert,
         _ => StatementKind::Other,
     };

@@ -3,7 +3,7 @@
 use super::keywords::{bare, begins_operand, interval_unit, is_any_word, is_reserved, is_word, units};
 use super::subquery;
 use crate::syntax::suggest::listed;
-use hstream_query::internal::Rules;
+use hstream_query::engine::Rules;
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use sqlparser::ast::{
     AccessExpr, Array, BinaryOperator, CastKind, DataType, DateTimeField, Expr, Ident, Interval, Map,
@@ -48,7 +48,7 @@ pub(crate) const NEGATIVE_INDEX: &str = "a negative index is not supported: use 
 #[derive(Debug)]
 pub(super) struct Hooks {
     pub(super) standard_syntax: bool,
-    /// See [`SessionRules::syntax`](hstream_query::internal::SessionRules::syntax).
+    /// See [`SessionRules::syntax`](hstream_query::engine::SessionRules::syntax).
     has_session_syntax: bool,
     /// Whether the statement has the words of a `CASE` expression. Otherwise `case - 1` is about a column.
     has_case: bool,

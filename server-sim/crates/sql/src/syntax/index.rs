@@ -3,8 +3,7 @@
 use super::columns::ColumnName;
 use super::cursor::Cursor;
 use super::keywords::{is_any_word, is_word};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{CreateIndex, DropIndex, IndexColumn};
+use hstream_query::engine::{CreateIndex, DropIndex, IndexColumn, SqlError};
 use hstreamdb_proto::sql_error::SqlState;
 use sqlparser::tokenizer::Token;
 

@@ -1,7 +1,7 @@
 //! Decides which words are keywords. Apart from a few reserved words, a keyword is a name wherever it cannot be a
 //! keyword.
 
-use hstream_query::internal::Rules;
+use hstream_query::engine::Rules;
 use sqlparser::keywords::Keyword;
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 

@@ -4,8 +4,7 @@
 
 use super::long_insert::Portion;
 use super::source::{Source, error_at, span};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 

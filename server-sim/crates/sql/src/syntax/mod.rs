@@ -52,8 +52,7 @@ pub(crate) use unsupported::SUBQUERIES;
 
 use crate::expressions::MAX_LEVELS;
 use hooks::Hooks;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Rules;
+use hstream_query::engine::{Rules, SqlError};
 use sqlparser::tokenizer::{Token, TokenWithSpan};
 
 /// Stack space for one level of nesting, in the parser and in the binder.

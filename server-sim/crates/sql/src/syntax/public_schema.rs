@@ -2,7 +2,7 @@
 
 use super::cursor::Cursor;
 use super::with_cursor;
-use hstream_query::internal::Rules;
+use hstream_query::engine::Rules;
 use sqlparser::tokenizer::Token;
 
 /// Whether the text of a token names the schema.

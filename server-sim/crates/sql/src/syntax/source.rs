@@ -1,7 +1,6 @@
 //! The text of a statement, addressed by token index.
 
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 use hstreamdb_proto::sql_error::Fault;
 use sqlparser::tokenizer::{Location, Span};
 use std::ops::Range;

@@ -8,7 +8,7 @@ use super::long_insert::portions;
 use super::public_schema::is_public;
 use super::source::Source;
 use super::with_cursor;
-use hstream_query::internal::{Rules, SessionRules};
+use hstream_query::engine::{Rules, SessionRules};
 use hstreamdb_proto::parse::sql::{TokenKind, code};
 use sqlparser::tokenizer::Token;
 use std::borrow::Cow;

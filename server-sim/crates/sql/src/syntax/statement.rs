@@ -5,8 +5,7 @@ use super::keywords::is_word;
 use super::server_options::{BOOLEANS, HOLD_RECORDS};
 use super::statement_ast::{Create, Statement};
 use super::unsupported::{AFTER_EXPLAIN, OBJECTS, STATEMENTS};
-use hstream_query::engine::{self, Command, Kind, SqlError};
-use hstream_query::internal::CatalogCommand;
+use hstream_query::engine::{Action, Kind, SqlError};
 use sqlparser::tokenizer::Token;
 
 const KINDS: [(&str, Kind); 4] =
@@ -19,12 +18,8 @@ const PLURAL_KINDS: [(&str, Kind); 4] = [
 ];
 const PAUSABLE_KINDS: [(&str, Kind); 2] = [("QUERY", Kind::Query), ("CONNECTOR", Kind::Connector)];
 
-fn plain(statement: engine::Statement) -> Result<Statement, SqlError> {
-    Ok(Statement::Plain(Command::Statement(statement)))
-}
-
-fn catalog(command: CatalogCommand) -> Result<Statement, SqlError> {
-    Ok(Statement::Plain(Command::Catalog(command)))
+fn plain(action: Action) -> Result<Statement, SqlError> {
+    Ok(Statement::Plain(action))
 }
 
 impl Cursor<'_> {
@@ -52,10 +47,10 @@ impl Cursor<'_> {
             return self.alter_stream();
         }
         if self.take_words(&["CREATE", "INDEX"]) {
-            return catalog(CatalogCommand::CreateIndex(self.create_index()?));
+            return plain(Action::CreateIndex(self.create_index()?));
         }
         if self.take_words(&["DROP", "INDEX"]) {
-            return catalog(CatalogCommand::DropIndex(self.drop_index()?));
+            return plain(Action::DropIndex(self.drop_index()?));
         }
         if self.is_set_owner() {
             return self.set_owner();
@@ -66,7 +61,7 @@ impl Cursor<'_> {
         if self.take_words(&["REFRESH"]) {
             let kinds = [("VIEW", Kind::View), ("QUERY", Kind::Query)];
             let kind = if self.take_view_synonym() { Kind::View } else { self.one_of(&kinds)? };
-            return Ok(Statement::Plain(Command::Refresh(kind, self.resource("a name")?)));
+            return Ok(Statement::Plain(Action::Refresh(kind, self.resource("a name")?)));
         }
         if self.is_query() || (self.rules.session.syntax && is_word(self.peek(0), "VALUES")) {
             return self.select().map(Statement::Select);
@@ -89,7 +84,7 @@ impl Cursor<'_> {
                 return self.select().map(Statement::DescribeSelect);
             }
             let kind = if matches!(self.peek(1), Token::Word(_)) { Some(self.kind()?) } else { None };
-            return Ok(Statement::Plain(Command::Describe(kind, self.resource("a name")?)));
+            return Ok(Statement::Plain(Action::Describe(kind, self.resource("a name")?)));
         }
         if self.take("DROP") {
             return self.drop_resource();
@@ -102,13 +97,13 @@ impl Cursor<'_> {
             {
                 self.expect("QUERY")?;
             }
-            return plain(engine::Statement::Terminate(self.resource("a query")?));
+            return plain(Action::Terminate(self.resource("a query")?));
         }
         if self.take("PAUSE") {
-            return plain(engine::Statement::Pause(self.one_of(&PAUSABLE_KINDS)?, self.resource("a name")?));
+            return plain(Action::Pause(self.one_of(&PAUSABLE_KINDS)?, self.resource("a name")?));
         }
         self.expect("RESUME")?;
-        plain(engine::Statement::Resume(self.one_of(&PAUSABLE_KINDS)?, self.resource("a name")?))
+        plain(Action::Resume(self.one_of(&PAUSABLE_KINDS)?, self.resource("a name")?))
     }
 
     /// Parses `ALTER kind name SET (HOLD_RECORDS = value)`.
@@ -119,7 +114,7 @@ impl Cursor<'_> {
         ["SET", "(", HOLD_RECORDS, "="].into_iter().try_for_each(|token| self.expect(token))?;
         let holds_records = self.one_of(&BOOLEANS)?;
         self.expect(")")?;
-        Ok(Statement::Plain(Command::SetHold { kind, name, holds_records }))
+        Ok(Statement::Plain(Action::SetHold { kind, name, holds_records }))
     }
 
     /// Whether the statement is `ALTER kind name OWNER TO …`.
@@ -139,7 +134,7 @@ impl Cursor<'_> {
         ["OWNER", "TO"].into_iter().try_for_each(|token| self.expect(token))?;
         let owner =
             if self.take("CURRENT_USER") { None } else { Some(self.folded_name("the name of a token")?) };
-        catalog(CatalogCommand::SetOwner { kind, name, owner })
+        plain(Action::SetOwner { kind, name, owner })
     }
 
     /// Consumes another name for a view. A table of ksqlDB is the state of a query, too.
@@ -165,20 +160,20 @@ impl Cursor<'_> {
                 with_subscriptions = self.one_of(&BOOLEANS)?;
                 self.expect(")")?;
             }
-            return catalog(CatalogCommand::DropCascade { kind, name, if_exists, with_subscriptions });
+            return plain(Action::DropCascade { kind, name, if_exists, with_subscriptions });
         }
-        plain(engine::Statement::Drop { kind, name, if_exists })
+        plain(Action::Drop { kind, name, if_exists })
     }
 
     fn show(&mut self) -> Result<Statement, SqlError> {
         if self.take_words(&["MATERIALIZED", "VIEWS"]) || self.take_words(&["TABLES"]) {
-            return plain(engine::Statement::Show(Kind::View));
+            return plain(Action::Show(Kind::View));
         }
         match PLURAL_KINDS.into_iter().find(|(word, _)| self.take(word)) {
-            Some((_, kind)) => plain(engine::Statement::Show(kind)),
-            None if self.take_standard("FUNCTIONS") => Ok(Statement::Plain(Command::ShowFunctions)),
+            Some((_, kind)) => plain(Action::Show(kind)),
+            None if self.take_standard("FUNCTIONS") => Ok(Statement::Plain(Action::ShowFunctions)),
             None if self.take_standard("CREATE") => {
-                catalog(CatalogCommand::ShowCreate(self.kind()?, self.resource("a name")?))
+                plain(Action::ShowCreate(self.kind()?, self.resource("a name")?))
             }
             None => Err(self.unexpected()),
         }

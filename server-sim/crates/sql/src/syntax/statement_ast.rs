@@ -2,14 +2,13 @@
 
 use super::ast::{Located, Select, Setting};
 use super::columns::{ColumnDefinition, ColumnList, ColumnName};
-use hstream_query::engine::{Command, Kind};
-use hstream_query::internal::ColumnChange;
+use hstream_query::engine::{Action, ColumnChange, Kind};
 use std::ops::Range;
 
 #[derive(Debug)]
 pub(crate) enum Statement {
     /// A statement without expressions, which needs no binding.
-    Plain(Command),
+    Plain(Action),
     Select(Box<Select>),
     /// `DESCRIBE SELECT …`.
     DescribeSelect(Box<Select>),

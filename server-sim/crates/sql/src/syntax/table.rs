@@ -5,8 +5,7 @@ use super::columns::{ColumnDefinition, ColumnList, ColumnName};
 use super::cursor::Cursor;
 use super::keywords::{is_any_word, is_word};
 use super::table_change::{ChangeStatement, Target};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::SourceTables;
+use hstream_query::engine::{SourceTables, SqlError};
 use sqlparser::tokenizer::Token;
 use std::ops::Range;
 

@@ -3,7 +3,7 @@
 use super::lexer;
 use super::long_insert::last_portion;
 use super::source::Source;
-use hstream_query::internal::Words;
+use hstream_query::engine::Words;
 
 /// The tokens after which `*` stands for all columns. `)` ends `DISTINCT ON (…)`.
 const BEFORE_STAR: [&str; 6] = ["SELECT", "DISTINCT", "ALL", ",", ".", ")"];

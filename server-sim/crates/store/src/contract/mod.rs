@@ -12,30 +12,7 @@ mod reads;
 mod shards;
 mod stamps;
 
-#[doc(hidden)]
-pub use conditions::*;
-pub use {appends::*, clocks::*, reads::*, shards::*, stamps::*};
-
-// The names that the checks had before 0.7.
-#[doc(hidden)]
-#[deprecated(note = "use the macro `contract!`")]
-pub use self::{
-    batches_are_read_back_unchanged_and_in_order as batches_come_back_as_they_were_stored_and_in_order,
-    deleting_a_shard_ends_its_watches_and_fails_later_calls as deleted_shards_end_what_waits_for_them,
-    dropping_an_append_future_does_not_cancel_the_append as a_dropped_future_does_not_take_the_batch_back,
-    duplicate_append_returns_the_original_ids as a_repeat_answers_with_the_first_ids,
-    fast_clock_does_not_affect_the_times_of_later_batches as a_clock_that_was_ahead_dates_nothing_but_what_was_appended_then,
-    fence_refuses_lower_epochs_and_is_invisible_to_readers as an_epoch_that_was_taken_shuts_lower_ones_out_and_is_seen_by_no_reader,
-    find_time_returns_the_first_batch_at_or_after_the_time as times_are_found,
-    fully_trimmed_shard_continues_after_its_tail as a_shard_that_was_trimmed_to_its_end_goes_on_behind_it,
-    lag_counts_the_records_after_a_position as what_is_behind_a_place_is_counted,
-    out_of_sequence_stamps_are_refused as stamps_out_of_place_are_refused,
-    reads_respect_their_limits as reads_keep_to_their_limits,
-    slow_clock_does_not_make_earlier_batches_look_older as a_clock_that_was_behind_does_not_make_older_batches_look_older,
-    tail_watch_reports_each_append as the_tail_is_told_as_it_moves,
-    trim_removes_a_prefix_and_never_moves_back as trims_remove_what_they_name_and_never_move_back,
-    trimmed_batches_are_reported_as_a_leading_gap as trimmed_batches_are_a_gap_before_what_is_left,
-};
+pub use {appends::*, clocks::*, conditions::*, reads::*, shards::*, stamps::*};
 
 use super::{
     Appended, FIRST_LSN, Gap, Lag, LogStore, Lsn, NewBatch, ProducerStamp, ReadLimits, Result, ShardId,
@@ -66,18 +43,12 @@ impl Subject {
 /// Generates the contract tests for an engine.
 #[macro_export]
 macro_rules! contract {
-    // Engines outside this repository need not implement the hidden methods.
-    ($open:path, with_conditions) => {
-        $crate::contract!($open);
+    ($open:path) => {
         $crate::contract!(@ $open:
             a_key_after_the_checked_position_is_a_conflict
             one_of_concurrent_batches_with_a_key_is_stored
             a_repeated_stamp_takes_precedence_over_the_keys
             skipped_sequences_need_no_batch_and_stay_closed
-        );
-    };
-    ($open:path) => {
-        $crate::contract!(@ $open:
             batches_are_read_back_unchanged_and_in_order
             lsns_have_nineteen_digits_and_grow
             append_times_never_step_back

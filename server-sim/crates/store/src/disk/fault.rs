@@ -10,7 +10,6 @@ use std::sync::Arc;
 ///
 /// Clones share the same disk. A crash returns a new disk with the surviving data, and every call on the old
 /// disk then fails.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default)]
 pub struct FaultDisk {
     shared: Arc<Shared>,

@@ -45,7 +45,6 @@ pub trait Disk: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Raises the format marker, so that versions which ignore the jumps of record ids no longer open the directory.
-    #[doc(hidden)]
     fn mark_restored(&self) -> io::Result<()> {
         Ok(())
     }

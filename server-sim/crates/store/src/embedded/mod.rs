@@ -156,7 +156,6 @@ impl EmbeddedStore {
     ///
     /// # Errors
     /// Any error of the store. Some shards may then have their jump, and the call can be repeated.
-    #[doc(hidden)]
     pub async fn restore_in_place(self) -> Result<()> {
         let written = async {
             let tail = |spec: &crate::ShardSpec| Ok((spec.shard, self.log.tail(spec.shard)?));

@@ -188,12 +188,6 @@ impl<M: MirrorState> MetaMirror<M> {
         self.list(false).await
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `catch_up`")]
-    pub async fn fresh(&self) -> Result<(), M::Error> {
-        self.catch_up().await
-    }
-
     /// Lists the prefixes again if the watches have missed changes. Otherwise does not contact the store.
     ///
     /// # Errors
@@ -205,12 +199,6 @@ impl<M: MirrorState> MetaMirror<M> {
             state.missed == state.made_good
         };
         if good { Ok(()) } else { self.list(false).await }
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `resync_if_stale`")]
-    pub async fn make_good(&self) -> Result<(), M::Error> {
-        self.resync_if_stale().await
     }
 
     /// Reads one key from the store and updates the mirror.

@@ -10,7 +10,6 @@ impl Principal {
     /// Returns the name to store with work that this caller configures.
     ///
     /// A token with all rights is not recorded, so its work survives its removal.
-    #[doc(hidden)]
     pub fn as_maker(&self) -> Option<String> {
         (!self.rights().are_all()).then(|| self.name().to_owned())
     }
@@ -21,7 +20,6 @@ impl Tokens {
     ///
     /// # Errors
     /// A sentence with the reason and the `remedy`.
-    #[doc(hidden)]
     pub fn check_maker(
         &self,
         maker: Option<&str>,

@@ -12,7 +12,6 @@
 //!
 //! The server checks rights in `node::access`, where it resolves names to resources.
 
-#[doc(hidden)]
 pub mod client_address;
 mod maker;
 mod principal;
@@ -26,11 +25,3 @@ pub use rights::{ParseRightError, Right, Rights, StreamPattern};
 pub use token::Token;
 pub use tokens::Tokens;
 pub use tokens::credentials;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ParseRightError`")]
-pub type WrongRight = ParseRightError;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `StreamPattern`")]
-pub type Names = StreamPattern;

@@ -57,12 +57,6 @@ impl Principal {
         ANONYMOUS.clone()
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `anonymous`")]
-    pub fn anybody() -> Principal {
-        Self::anonymous()
-    }
-
     /// Returns the principal for a call that was not authenticated. It has no rights.
     pub fn unknown() -> Principal {
         Principal::new("unknown", Rights::none())
@@ -74,14 +68,12 @@ impl Principal {
     }
 
     /// Sets the address that the call came from.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_address(self, address: Option<SocketAddr>) -> Principal {
         Principal { address, ..self }
     }
 
     /// Returns the address that the call came from, if it is known.
-    #[doc(hidden)]
     pub fn address(&self) -> Option<SocketAddr> {
         self.address
     }
@@ -115,7 +107,6 @@ impl Principal {
     ///
     /// # Errors
     /// As [`Principal::check`].
-    #[doc(hidden)]
     pub fn check_consuming(&self, streams: &StreamPattern) -> Result<(), ServerError> {
         if self.rights.allow_consuming(streams) {
             return Ok(());

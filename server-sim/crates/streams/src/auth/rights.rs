@@ -180,7 +180,6 @@ impl Rights {
     }
 
     /// Returns whether the included connectors may be used. Their streams need rights of their own.
-    #[doc(hidden)]
     pub fn allow_connectors(&self) -> bool {
         self.connectors
     }
@@ -213,13 +212,11 @@ impl Rights {
 
     /// Returns whether the subscriptions and polled readers of every stream that matches `names` may be used and
     /// changed.
-    #[doc(hidden)]
     pub fn allow_consuming(&self, names: &StreamPattern) -> bool {
         self.any(|granted, of| granted == Grant::Whole(Right::Read) && of.hold(names))
     }
 
     /// Returns whether the existing subscriptions of every stream that matches `names` may be consumed.
-    #[doc(hidden)]
     pub fn allow_fetching(&self, names: &StreamPattern) -> bool {
         self.any(|granted, of| {
             matches!(granted, Grant::Whole(Right::Read) | Grant::ReadAck) && of.hold(names)
@@ -227,13 +224,11 @@ impl Rights {
     }
 
     /// Returns whether the rows of a view may be read without a right to its sources.
-    #[doc(hidden)]
     pub fn allow_view(&self, name: &str) -> bool {
         self.any(|granted, of| granted == Grant::ReadView && of.hold(&StreamPattern::One(name.to_owned())))
     }
 
     /// Returns whether there is a right to any stream or view.
-    #[doc(hidden)]
     pub fn allow_anything(&self) -> bool {
         self.any(|_, _| true)
     }

@@ -136,12 +136,6 @@ impl Tokens {
         Ok(true)
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `reload`")]
-    pub fn renew(&self) -> Result<bool, String> {
-        self.reload()
-    }
-
     /// Lines of the token file that are valid but probably not what their author meant.
     pub fn warnings(&self) -> Vec<String> {
         self.accepted().warnings.clone()
@@ -177,7 +171,6 @@ impl Tokens {
     }
 
     /// Authenticates the token of an earlier caller again. Unlike [`Tokens::current`], it refuses a replaced token.
-    #[doc(hidden)]
     pub fn accept_again(&self, caller: &Principal) -> Option<Principal> {
         let Some(token) = caller.token() else { return self.accept(None) };
         self.accepted().principals.get(token).cloned()

@@ -46,7 +46,6 @@ impl Streams {
     ///
     /// # Errors
     /// Fails if the annotations are malformed or a node does not support them, and with any store error.
-    #[doc(hidden)]
     pub async fn append_annotated(
         &self,
         log: &dyn LogStore,

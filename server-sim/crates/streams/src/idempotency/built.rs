@@ -24,7 +24,6 @@ impl Streams {
     ///
     /// # Errors
     /// Those of [`Streams::append_annotated`]. Of more than [`MAX_KEYED_RECORDS`] records, the first may be stored.
-    #[doc(hidden)]
     pub async fn append_built(
         &self,
         log: &dyn LogStore,

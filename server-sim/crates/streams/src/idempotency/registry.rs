@@ -135,7 +135,6 @@ impl ShardKeys {
 
 impl Streams {
     /// Returns the statistics of the streams to which this node has appended idempotency keys, in name order.
-    #[doc(hidden)]
     pub fn key_usage(&self) -> Vec<(Arc<Stream>, KeyUsage)> {
         let shares = self.keys.shares.lock().clone();
         let usage = shares.into_iter().filter_map(|(id, share)| Some((self.by_id(id)?, share.usage())));

@@ -2,7 +2,7 @@
 
 use super::unsent::Unsent;
 use super::{LogThrottle, Usage};
-use hstream_records::internal::{MemoryPool, Reservation};
+use hstream_records::{MemoryPool, Reservation};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -181,7 +181,6 @@ impl Charge {
     }
 
     /// Holds the charge for an unread response. `connection` is cancelled if it stalls while memory is short.
-    #[doc(hidden)]
     pub fn until_read(self, connection: CancellationToken) -> Box<dyn Send + Sync> {
         Box::new(self.in_transport(connection))
     }

@@ -102,7 +102,6 @@ impl CallLimits {
     ///
     /// # Errors
     /// Those of `call`; [`Class::ResourceExhausted`] if the node has too many calls.
-    #[doc(hidden)]
     pub async fn run_as<T>(
         &self,
         method: &str,
@@ -117,7 +116,6 @@ impl CallLimits {
     }
 
     /// Returns the budget for large requests.
-    #[doc(hidden)]
     pub fn request_memory(&self) -> &Arc<Budget> {
         &self.requests
     }
@@ -126,7 +124,6 @@ impl CallLimits {
     ///
     /// # Errors
     /// [`Class::ResourceExhausted`] if the node has too many calls.
-    #[doc(hidden)]
     pub fn permit(&self, method: &str) -> Result<OwnedSemaphorePermit, ServerError> {
         let (calls, kind) = match (LONG_CALLS.contains(&method), method) {
             (true, "ReadStreamByKey") => (&self.key_reads, "reads by key"),

@@ -53,7 +53,6 @@ pub struct Limits {
 
 impl Limits {
     /// Shrinks the memory budgets in proportion to a small memory limit of the process.
-    #[doc(hidden)]
     #[must_use]
     pub fn scaled(self) -> Limits {
         Limits {
@@ -79,19 +78,3 @@ impl Default for Limits {
         }
     }
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `PermitPool`")]
-pub type Places = PermitPool;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `LogThrottle`")]
-pub type Notice = LogThrottle;
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_UNCHARGED_RESPONSE_BYTES`")]
-pub const FREE_ANSWER: usize = MAX_UNCHARGED_RESPONSE_BYTES;
-
-#[allow(deprecated)]
-#[doc(hidden)]
-pub use response::charge_answer;

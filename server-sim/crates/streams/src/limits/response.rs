@@ -39,12 +39,6 @@ pub fn charge_response<T>(response: &mut tonic::Response<T>, charge: Charge) {
     response.extensions_mut().insert(ResponseCharge(Arc::new(Mutex::new(Some(charge)))));
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `charge_response`")]
-pub fn charge_answer<T>(response: &mut tonic::Response<T>, charge: Charge) {
-    charge_response(response, charge)
-}
-
 /// Takes the charge that [`charge_response`] left.
 pub(super) fn take_response_charge<T>(response: &mut http::Response<T>) -> Option<Charge> {
     let ResponseCharge(charge) = response.extensions_mut().remove()?;

@@ -46,12 +46,6 @@ impl PermitPool {
         self.max
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `capacity`")]
-    pub fn most(&self) -> u32 {
-        self.capacity()
-    }
-
     /// Returns the current usage.
     pub fn usage(&self) -> Usage {
         let free = self.room.available_permits() as u64;

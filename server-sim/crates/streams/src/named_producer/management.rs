@@ -8,7 +8,6 @@ use hstream_store::named_producer::NamedPosition;
 use std::collections::HashMap;
 
 /// A producer name of a stream.
-#[doc(hidden)]
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ProducerName {
@@ -27,7 +26,6 @@ impl NamedProducers {
     ///
     /// # Errors
     /// Returns any store error.
-    #[doc(hidden)]
     pub async fn list(&self, stream: u64, shards: &[ShardId]) -> Result<Vec<ProducerName>> {
         let (names, _) = self.load(stream).await?;
         let mut listed = Vec::new();
@@ -69,7 +67,6 @@ impl NamedProducers {
     ///
     /// # Errors
     /// [`Class::ProducerNameNotFound`], or any store error. After a store error, instances may have been fenced.
-    #[doc(hidden)]
     pub async fn delete(&self, stream: u64, shards: &[ShardId], name: &str) -> Result<()> {
         check_name(name)?;
         let mut fenced = None;

@@ -6,7 +6,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::limits::{Budget, Charge};
 use async_trait::async_trait;
 use bytes::Bytes;
-use hstream_cluster::ownership::{Keeper, Kind, Ownership};
+use hstream_cluster::ownership::{Kind, Ownership, ResourceHandler};
 use hstream_records::cursor::{Cursor, Step};
 use hstream_records::received::{received, received_bytes, with_each_id, without_head};
 use hstream_records::{MAX_ID_BYTES, MAX_MESSAGE_BYTES};
@@ -140,7 +140,7 @@ impl SaveState {
 }
 
 #[async_trait]
-impl Keeper for SaveState {
+impl ResourceHandler for SaveState {
     /// Always idle, because moving a reader costs its client only one lookup.
     fn is_idle(&self, _: &str) -> bool {
         true

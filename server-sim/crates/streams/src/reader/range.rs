@@ -166,7 +166,6 @@ impl ShardRange {
     ///
     /// # Errors
     /// As [`ShardRange::resolve`], except for [`Class::ConflictShardReaderOffset`].
-    #[doc(hidden)]
     pub async fn resolve_all(
         log: &dyn LogStore,
         reads: Vec<(ShardId, Option<Offset>, Option<Offset>)>,

@@ -175,7 +175,3 @@ impl Stats {
         }
     }
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `MAX_INTERVAL`")]
-pub const LONGEST_INTERVAL: Duration = MAX_INTERVAL;

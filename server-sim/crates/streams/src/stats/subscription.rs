@@ -91,7 +91,6 @@ impl SubscriptionStats {
     }
 
     /// Returns the number of records that this node has appended to the dead-letter stream.
-    #[doc(hidden)]
     pub fn dead_letters(&self) -> u64 {
         self.dead_letters.load(Relaxed)
     }

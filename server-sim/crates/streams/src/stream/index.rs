@@ -3,7 +3,7 @@
 use super::{Stream, StreamId, is_hidden};
 use crate::error::{Result, ServerError};
 use bytes::Bytes;
-use hstream_records::internal::Schema;
+use hstream_records::Schema;
 use hstream_store::{MirrorState, ShardId, Versioned};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, HashMap};

@@ -66,16 +66,6 @@ pub fn replica_warnings(
     found.into_iter().filter(|(_, streams)| !streams.is_empty()).map(notice).collect()
 }
 
-#[doc(hidden)]
-#[deprecated(note = "renamed to `replica_warnings`")]
-pub fn copy_notices(
-    log: &dyn LogStore,
-    streams: &Streams,
-    is_seen: impl Fn(&str) -> bool,
-) -> Vec<ReplicaWarning> {
-    replica_warnings(log, streams, is_seen)
-}
-
 fn text(reason: &Reason, streams: &BTreeSet<String>) -> String {
     let of = listed(streams);
     match reason {

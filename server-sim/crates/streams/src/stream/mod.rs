@@ -1,7 +1,6 @@
 //! Streams, their shards, and the catalog that creates, changes and deletes them.
 
 mod catalog;
-#[doc(hidden)]
 pub mod holds;
 mod ids;
 mod index;
@@ -10,7 +9,6 @@ mod name;
 mod size_limit;
 mod stored;
 
-#[doc(hidden)]
 pub use catalog::ScheduleRefusal;
 pub use catalog::{AlteredStream, NewStream, RetentionChange, StreamReaders, StreamStorage, Streams};
 pub(crate) use catalog::{MAX_SCHEDULE_MS, due_times};
@@ -111,14 +109,6 @@ mod decimal {
         String::deserialize(deserializer)?.parse().map_err(D::Error::custom)
     }
 }
-
-#[doc(hidden)]
-#[deprecated(note = "renamed to `ReplicaWarning`")]
-pub type CopyNotice = ReplicaWarning;
-
-#[allow(deprecated)]
-#[doc(hidden)]
-pub use missing_replicas::copy_notices;
 
 #[cfg(test)]
 mod tests {

@@ -72,7 +72,6 @@ impl Subscriptions {
     ///
     /// # Errors
     /// Those of [`Subscriptions::create_queue`].
-    #[doc(hidden)]
     pub async fn create_as(
         self: &Arc<Self>,
         caller: &Principal,
@@ -87,7 +86,6 @@ impl Subscriptions {
     ///
     /// # Errors
     /// Those of [`Subscriptions::create_queue`].
-    #[doc(hidden)]
     pub async fn create_holding(
         self: &Arc<Self>,
         caller: &Principal,

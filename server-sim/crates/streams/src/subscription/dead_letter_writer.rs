@@ -6,7 +6,7 @@ use super::dead_letter::{DeadLetters, Output, RejectedBatch};
 use super::dispatch::MAX_REREAD_BYTES;
 use super::live::LiveSubscription;
 use futures::future::{OptionFuture, join_all};
-use hstream_records::internal::read_bytes;
+use hstream_records::read_bytes;
 use hstream_store::condition::Priority;
 use hstream_store::{Lsn, ReadLimits, ShardId, StoreError, StoredBatch};
 use std::collections::VecDeque;

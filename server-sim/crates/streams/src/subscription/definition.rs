@@ -75,7 +75,6 @@ impl Definition {
     }
 
     /// Identifies the subscription among the readers of streams.
-    #[doc(hidden)]
     pub fn reader_id(&self) -> ReaderId {
         ReaderId { kind: ReaderKind::Subscription, name: self.id.clone(), instance: self.created_ms }
     }

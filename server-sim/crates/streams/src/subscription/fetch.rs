@@ -96,7 +96,6 @@ impl Fetch {
     }
 
     /// Returns the first wait of the subscription's back-off in milliseconds, or 0 if it has none.
-    #[doc(hidden)]
     pub fn backoff_base_ms(&self) -> u64 {
         self.live.state().queue_settings().backoff_base_ms
     }
@@ -107,20 +106,17 @@ impl Fetch {
     }
 
     /// Returns whether the consumers share every shard.
-    #[doc(hidden)]
     pub fn is_shared(&self) -> bool {
         self.live.state().queue_settings().shared
     }
 
     /// Returns whether the subscription is a job queue.
-    #[doc(hidden)]
     pub fn is_job_queue(&self) -> bool {
         self.live.state().queue_settings().job_queue
     }
 
     /// Returns the duration of the consumer's lease, and whether this node has everything that the consumer's earlier
     /// calls had reported.
-    #[doc(hidden)]
     pub fn lease(&self) -> Option<(Duration, bool)> {
         self.lease
     }

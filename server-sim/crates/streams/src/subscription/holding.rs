@@ -26,7 +26,6 @@ const MAX_ATTACH_DELAY: Duration = Duration::from_millis(100);
 
 impl Subscriptions {
     /// Returns whether a subscription holds the records that are not acknowledged yet.
-    #[doc(hidden)]
     pub fn holds_records(&self, definition: &Definition) -> bool {
         self.entries.read().holds_records(definition)
     }
@@ -35,7 +34,6 @@ impl Subscriptions {
     ///
     /// # Errors
     /// Fails if the subscription does not exist. After a store error, the change may have been applied.
-    #[doc(hidden)]
     pub async fn set_hold(&self, id: &str, hold_records: bool) -> Result<()> {
         self.entries.catch_up().await?;
         let definition = self.get(id)?;
@@ -51,7 +49,6 @@ impl Subscriptions {
 
     /// Returns the number of records that were removed unread since this node started, for the subscriptions that it
     /// counts for or has counted a record for.
-    #[doc(hidden)]
     pub fn removed_unread(&self) -> Vec<(Arc<Definition>, u64)> {
         let counted = self.streams.removed_unread_here().into_iter();
         counted
@@ -60,7 +57,6 @@ impl Subscriptions {
     }
 
     /// Updates the count of removed records before the first consumer attaches, which may stay only for a moment.
-    #[doc(hidden)]
     pub async fn count_losses(self: &Arc<Self>, Serving(live): &Serving) {
         let is_first = !live.state().has_consumers();
         if is_first && let Ok(definition) = self.get(&live.definition.id) {

@@ -7,7 +7,7 @@ use crate::error::{Class, Code, Result, ServerError};
 use bytes::Bytes;
 use hstream_records::content::Content;
 use hstream_records::decoder::Unpacked;
-use hstream_records::internal::{preview, shorten};
+use hstream_records::{preview, shorten};
 use hstream_store::{ReadLimits, ShardId, StoreError, StoredBatch};
 use hstreamdb_proto::api::{HStreamRecord, RecordId};
 use hstreamdb_proto::management::{JobInfo, ListJobsRequest, ListJobsResponse};

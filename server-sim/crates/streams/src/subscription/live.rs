@@ -32,7 +32,6 @@ use hstreamdb_proto::id_runs;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -376,15 +375,11 @@ impl LiveSubscription {
     }
 }
 
-/// Whether delayed records use up the windows of this process's subscriptions.
-pub(super) static COUNTS_DELAYED: AtomicBool = AtomicBool::new(false);
-
 fn rules_of(definition: &Definition) -> Rules {
     Rules {
         subscription: definition.id.clone(),
         ack_timeout: definition.ack_timeout(),
         max_unacked: definition.max_unacked(),
-        counts_delayed: COUNTS_DELAYED.load(Ordering::Relaxed),
         redeliver_on_disconnect: definition.policy.redeliver_on_disconnect,
         max_deliveries: definition.policy.max_deliveries,
     }

@@ -100,13 +100,11 @@ pub use fetch::{Caller, Fetch};
 pub use lag::{MeasuredLag, ShardLag, SubscriptionLag};
 pub use policy::{DeadLetter, Policy, PolicyChange};
 pub use queue_settings::{AllQueueSettings, QueueSettings};
-#[doc(hidden)]
 pub use reconfigure::SettingsChange;
 pub use redrive::Redriven;
 pub use registry::Subscriptions;
 pub use seek::Position;
 pub use serving::{Claiming, NotServed, Serving};
-#[doc(hidden)]
 pub use status::{StatusRequest, WindowCounts};
 
 /// Identifies one attachment of a consumer. Ids increase in arrival order and are never reused.

@@ -89,7 +89,6 @@ impl Subscriptions {
     /// # Errors
     /// INVALID_ARGUMENT for the limit or the cursor, and the errors of [`Subscriptions::serve`]. Dead letters can be
     /// listed on any node.
-    #[doc(hidden)]
     pub async fn list_jobs(
         self: &Arc<Self>,
         request: &ListJobsRequest,

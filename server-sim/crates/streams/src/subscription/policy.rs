@@ -44,7 +44,6 @@ pub struct PolicyChange {
 
 impl Policy {
     /// Returns the delivery limit as users give and see it: 0 if there is none.
-    #[doc(hidden)]
     pub fn delivery_limit(&self) -> u32 {
         max_deliveries_of(self.max_deliveries)
     }

@@ -27,20 +27,16 @@ pub struct QueueSettings {
     /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
     pub strict_order: bool,
     /// Whether all consumers share every shard.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
     /// Whether the subscription is a job queue, which is always shared. It has a key of its own, because a node of 0.7
     /// would drop a field when it changes the back-off.
-    #[doc(hidden)]
     #[serde(skip)]
     pub job_queue: bool,
     /// Whether a record that was running at two lost workers waits for the back-off.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub backoff_on_lost_worker: bool,
     /// The maximum of unacknowledged records before the last pause.
-    #[doc(hidden)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub max_unacked_before_pause: Option<u32>,
 }
@@ -67,7 +63,6 @@ impl QueueSettings {
     ///
     /// # Errors
     /// [`Class::InvalidRequest`].
-    #[doc(hidden)]
     pub fn check(&self) -> Result<()> {
         let base = self.backoff_base_ms;
         let max = self.backoff_max_ms;

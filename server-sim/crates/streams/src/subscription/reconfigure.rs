@@ -17,19 +17,25 @@ use tonic::Code;
 const RESUMED_MAX_UNACKED: u32 = 10_000;
 
 /// A partial update of a subscription's settings. Fields that are `None` stay unchanged.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SettingsChange {
+    /// The time after which an unacknowledged record is redelivered.
     pub ack_timeout_secs: Option<u32>,
+    /// The maximum number of unacknowledged records.
     pub max_unacked: Option<u32>,
     /// Whether to end a pause. `max_unacked` then applies only if the maximum before the pause is unknown.
     pub resume: bool,
+    /// The change of the redelivery policy.
     pub policy: PolicyChange,
     /// 0 also removes the maximum.
     pub backoff_base_ms: Option<u64>,
+    /// The longest wait between two attempts.
     pub backoff_max_ms: Option<u64>,
+    /// Whether the records of a lost worker wait for the back-off too.
     pub backoff_on_lost_worker: Option<bool>,
+    /// Whether several consumers share each shard.
     pub shared: Option<bool>,
+    /// Whether a record waits for the earlier ones of its key.
     pub strict_order: Option<bool>,
 }
 
@@ -124,7 +130,6 @@ impl Subscriptions {
     ///
     /// # Errors
     /// Also [`Class::PermissionDenied`], unless the caller may write to the old and the new dead-letter stream.
-    #[doc(hidden)]
     pub async fn set_policy_as(
         self: &Arc<Self>,
         caller: &Principal,
@@ -156,7 +161,6 @@ impl Subscriptions {
     /// # Errors
     /// Those of [`Subscriptions::set_policy_as`]. FAILED_PRECONDITION for a change of the sharing or the order while
     /// the subscription has consumers.
-    #[doc(hidden)]
     pub async fn alter_as(
         self: &Arc<Self>,
         caller: &Principal,

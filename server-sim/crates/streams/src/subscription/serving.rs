@@ -75,7 +75,6 @@ impl Serving {
     ///
     /// # Errors
     /// As [`Serving::attach`].
-    #[doc(hidden)]
     pub fn attach_with_lease<S>(
         self,
         first: &StreamingFetchRequest,

@@ -85,7 +85,6 @@ impl Subscriptions {
     /// # Errors
     /// NOT_FOUND if the subscription has no such job, FAILED_PRECONDITION if the search has reached its limit, and the
     /// errors of [`Subscriptions::serve`].
-    #[doc(hidden)]
     pub async fn get_job(
         self: &Arc<Self>,
         id: &str,
@@ -119,7 +118,6 @@ impl Subscriptions {
     /// # Errors
     /// Those of [`Subscriptions::get_job`], and FAILED_PRECONDITION if the subscription has too many cancellations.
     /// After a plain UNAVAILABLE, the job may be cancelled.
-    #[doc(hidden)]
     pub async fn cancel_job(
         self: &Arc<Self>,
         id: &str,
@@ -203,7 +201,6 @@ impl Subscriptions {
     /// # Errors
     /// NOT_FOUND if the job is neither delayed nor dead, FAILED_PRECONDITION for a dead letter that has returned
     /// before, and the errors of [`Subscriptions::get_job`] and [`Subscriptions::redrive`].
-    #[doc(hidden)]
     pub async fn retry_job(
         self: &Arc<Self>,
         id: &str,

@@ -23,7 +23,7 @@ pub(super) struct AppendParams {
     /// Delay in milliseconds for records that have no time or delay.
     delay_ms: Option<u64>,
     /// `refuse` fails at a record with a value that does not fit its declared column, and `ignore` stores it.
-    /// Default: `refuse` with an edition, and otherwise `ignore`.
+    /// Default: `refuse`.
     #[param(inline)]
     on_misfit: Option<OnMisfit>,
 }

@@ -14,7 +14,7 @@ use crate::http::rest::calls::Calls;
 use crate::http::rest::grpc_status::status_to_problem;
 use crate::node_state::access::Access;
 use crate::operations::append::{append, append_built};
-use crate::records::lanes::{ReadyBatch, ShardBatcher, ShardQueueId};
+use crate::records::shard_batcher::{ReadyBatch, ShardBatcher, ShardQueueId};
 use crate::store::memory::scaled;
 use crate::store::{Appended, ShardId, background};
 use crate::stream::Stream;
@@ -24,7 +24,6 @@ use hstream_streams::idempotency::Placed;
 use hstream_streams::status::status;
 use hstreamdb_proto::annotations::MAX_BYTES_PER_RECORD;
 use hstreamdb_proto::api::RecordId;
-use hstreamdb_proto::edition::Scope;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
@@ -103,10 +102,9 @@ impl Batches {
     ) -> Result<Batches, Problem> {
         let node = calls.access()?;
         let stream = find(&node, name).await.map_err(problem)?;
-        let by_default = calls.defaults.is(Scope::Producer, "on_misfit", "refuse");
-        let columns = match on_misfit.map_or(by_default, |chosen| chosen == OnMisfit::Refuse) {
-            true => ColumnCheck::of(&node, &stream).await.map_err(problem)?,
-            false => None,
+        let columns = match on_misfit.unwrap_or(OnMisfit::Refuse) {
+            OnMisfit::Refuse => ColumnCheck::of(&node, &stream).await.map_err(problem)?,
+            OnMisfit::Ignore => None,
         };
         let max_record_bytes = usize::try_from(node.config.max_record_size).unwrap_or(usize::MAX);
         let batcher = ShardBatcher::new(max_record_bytes, None);

@@ -9,7 +9,7 @@ use crate::http::rest::record::NewRecord;
 use crate::limits::Charge;
 use axum::body::Body;
 use bytes::BytesMut;
-use encoding_rs::UTF_8;
+use encoding_rs::{Encoding, UTF_8};
 use futures::StreamExt as _;
 use hstreamdb_proto::parse::{encoding, lines};
 use std::time::Duration;
@@ -125,7 +125,8 @@ impl Lines {
 
 /// Parses the record of a line. Returns `None` for an empty line.
 fn record(line: u64, text: &[u8], defaults: &Defaults) -> Result<Option<Prepared>, String> {
-    let text = match encoding::detect(text).filter(|_| line == 1) {
+    let text = match Encoding::for_bom(text) {
+        _ if line > 1 => text,
         // Some editors write a byte order mark.
         Some((encoding, mark)) if encoding == UTF_8 => text.get(mark..).unwrap_or_default(),
         Some((encoding, _)) => return Err(format!("the body is in {}; send it in UTF-8", encoding.name())),
@@ -153,7 +154,7 @@ mod tests {
 
     #[test]
     fn blank_lines_are_skipped_and_invalid_lines_are_reported_by_number() {
-        let wide: Vec<u8> = "{\"data\":1}\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let wide: Vec<u8> = "\u{feff}{\"data\":1}\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         assert_eq!(
             record(1, &wide, &Defaults::default()).unwrap_err(),
             "the body is in UTF-16LE; send it in UTF-8"
@@ -166,7 +167,8 @@ mod tests {
             (b"{\"data\":1} {", "more data after the JSON value"),
             (b"{\"data\":1} {\"data\":2}", "--data-binary"),
             (b"\xef\xbb\xbf{}", "line 7 is wrong"),
-            (b"{\"data\":\"Z\xfcrich\"}", "line 7 is not in UTF-8 (byte FC), but probably in a code page"),
+            (b"{\"data\":\"Z\xfcrich\"}", "line 7 is not in UTF-8; save it as UTF-8"),
+            (b"{\0}\0", "line 7 has a NUL byte"),
             (b"[\n", "line 7 is wrong: a list begins there; send it as application/json"),
             (
                 b"{\"data\":{\"a\":NaN}}",

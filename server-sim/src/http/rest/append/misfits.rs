@@ -4,7 +4,7 @@ use crate::error::{Code, Result, ServerError};
 use crate::node_state::access::Access;
 use crate::stream::Stream;
 use bytes::BytesMut;
-use hstream_query::internal::Conformer;
+use hstream_query::engine::Conformer;
 use hstreamdb_proto::api::HStreamRecord;
 use prost::Message as _;
 use serde::Deserialize;

@@ -14,7 +14,7 @@ use crate::http::memory::ResponseMemory;
 use crate::http::problem::Problem;
 use crate::node_state::access::Access;
 use crate::operations::query::queries;
-use crate::query::SqlText;
+use crate::query::{Settings, SqlText};
 use crate::routing::call::Call;
 use crate::statement::{Options, Outcome, OutcomeKind, Prepared};
 use axum::body::Body;
@@ -24,7 +24,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse as _, Response};
 use futures::FutureExt as _;
 use hstreamdb_proto::parse::encoding;
-use hstreamdb_proto::parse::sql::{RowChange, unknown_outcome_warning};
+use hstreamdb_proto::parse::sql::RowChange;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::num::NonZeroU32;
@@ -53,12 +53,12 @@ struct Sql {
     /// `SELECT` statements and for `RETURNING`: if the result has warnings, end the array with such an element.
     #[serde(default)]
     warnings: bool,
-    /// A change of a table waits for its outcome, and returns `[{"row_count": n}]` or its error.
-    /// `WITH (WAIT = …)` in the statement takes precedence.
+    /// A change of a table waits for its outcome, and returns `[{"row_count": n}]` or its error. With `false`, a change
+    /// by key returns its record ids. `WITH (WAIT = …)` in the statement takes precedence.
     #[serde(default, deserialize_with = "given_flag")]
-    #[schema(value_type = bool, required = false)]
+    #[schema(value_type = bool, required = false, default = true)]
     wait: Option<bool>,
-    /// Run the statement in strict mode, unless it has `WITH (STRICT = …)`.
+    /// Run the statement in strict mode, unless it has `WITH (STRICT = …)`. Default: if it names only tables.
     #[serde(default, deserialize_with = "given_flag")]
     #[schema(value_type = bool, required = false)]
     strict: Option<bool>,
@@ -102,11 +102,12 @@ async fn run(
 ) -> Result<Response, Problem> {
     let node = calls.access()?;
     let parameters = parameters(params.as_deref())?;
-    let mut settings = calls.defaults.apply(queries(&node).map_err(sql_problem)?.settings());
+    let mut settings = Settings::of_client(queries(&node).map_err(sql_problem)?.default_dialect());
     // A strict change would wait.
     settings.strict_over_tables &=
         strict != Some(false) && (wait != Some(false) || RowChange::of(&sql).is_none());
-    (settings.strict, settings.wait) = (strict.filter(|is_strict| *is_strict), wait.unwrap_or(settings.wait));
+    settings.strict = strict.filter(|is_strict| *is_strict);
+    settings.wait = wait.unwrap_or(true);
     let statement = Prepared::new(&node, SqlText { parameters, ..SqlText::new(&sql, settings) })
         .await
         .map_err(sql_problem)?;
@@ -115,19 +116,12 @@ async fn run(
             "params: only SELECT, INSERT … VALUES, UPDATE, DELETE, DESCRIBE SELECT and EXPLAIN take parameters",
         ));
     }
-    let unknown_outcome = unknown_outcome_warning(&sql);
     let is_read = statement.kind() != OutcomeKind::Reply;
     if !is_read && parameters.is_empty() {
         // `ExecuteQuery` reserves memory for a listing, which a change must not hold while it waits.
         let method = if statement.waits_for_outcome() { "Execute" } else { "ExecuteQuery" };
-        return rows::reply(
-            calls.statement(method, statement, timeout).await?,
-            unknown_outcome,
-            has_key,
-            warnings,
-            &memory,
-        )
-        .await;
+        return rows::reply(calls.statement(method, statement, timeout).await?, has_key, warnings, &memory)
+            .await;
     }
     let respond = async move {
         match statement.run(&Call::default(), Options::default()).await.map_err(sql_problem)? {
@@ -135,7 +129,7 @@ async fn run(
                 Ok(([(CONTENT_TYPE, NDJSON)], changes::follow(*changes, warnings, memory)).into_response())
             }
             Outcome::Rows(rows) => rows::respond(*rows, warnings).await,
-            Outcome::Reply(reply) => rows::reply(reply, unknown_outcome, has_key, warnings, &memory).await,
+            Outcome::Reply(reply) => rows::reply(reply, has_key, warnings, &memory).await,
         }
     };
     if is_read { as_read(&node, respond).await } else { respond.await }

@@ -11,7 +11,7 @@ use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use hstream_query::internal::Warning;
+use hstream_query::engine::Warning;
 use hstreamdb_proto::label::PlainRow;
 use serde_json::{Value, json};
 
@@ -55,14 +55,12 @@ pub(super) async fn respond((mut first, mut rest): Opened, with_warnings: bool) 
 }
 
 /// Sends the result of another statement. The rows of `RETURNING` have their warnings like those of a `SELECT`.
-/// `unknown_outcome` is the warning for a result with record ids. `has_key` says that the request has an
-/// `Idempotency-Key`.
+/// `has_key` says that the request has an `Idempotency-Key`.
 ///
 /// # Errors
 /// A row cannot be written as JSON.
 pub(super) async fn reply(
     mut reply: Reply,
-    unknown_outcome: Option<&'static str>,
     has_key: bool,
     with_warnings: bool,
     memory: &ResponseMemory,
@@ -72,9 +70,6 @@ pub(super) async fn reply(
     let warning = |message| Warning::new("statement", message);
     let Some(returned) = reply.returned.take() else {
         // Only the header has these warnings, because programs count the rows.
-        if reply.column == "record_id" {
-            page.warnings.extend(unknown_outcome.map(|text| warning(text.to_owned())));
-        }
         page.warnings.extend(reply.side_warnings.drain(..).map(warning));
         page.rows = reply.into_rows();
         return respond((page, None), false).await;

@@ -1,8 +1,7 @@
 //! The values of the version fields, and their meaning.
 
 use crate::cluster::features::listed;
-use hstream_query::engine::{Context, Dialect, Engine, SqlError};
-use hstream_query::internal::{Cause, FeatureNames, Schema, feature};
+use hstream_query::engine::{Cause, Context, Dialect, Engine, FeatureNames, Schema, SqlError, feature};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,8 +16,7 @@ pub(super) const DIALECT_FORMAT: u32 = 3;
 pub(super) const SECOND_PLAN_FORMAT: u32 = 4;
 /// The highest format that this release reads. Earlier releases would delete the journal of a query with a higher one.
 pub(super) const NEWEST_FORMAT: u32 = SECOND_PLAN_FORMAT;
-/// Stored in place of dialect 2 if a query needs features by name. Release 0.7 ignores those, but it neither runs,
-/// replaces nor copies a query whose dialect it lacks.
+/// Releases 0.8 to 1.0 store this in place of dialect 2 if a query needs features by name.
 pub(super) const NEEDS_FEATURES: u32 = u32::MAX;
 
 /// Name prefix of the journals of queries in [`FORMAT`].
@@ -76,7 +74,7 @@ pub(super) fn context(
 /// The reason why it cannot.
 pub(crate) fn check_engine(engine: &dyn Engine, context: &Context) -> Result<(), SqlError> {
     const REASON: &str = "the query needs a later release than this node has";
-    match &context.features - &engine.planner().features() {
+    match &context.features - &engine.features() {
         missing if !missing.is_empty() => {
             Err(Cause::Release.error(format!("{REASON}, because it uses {}", listed(&missing))))
         }

@@ -16,8 +16,7 @@ use fields::{
     context,
 };
 use hstream_query::Engine;
-use hstream_query::engine::{Context, Dialect, SqlError};
-use hstream_query::internal::{FeatureNames, Rules, feature};
+use hstream_query::engine::{Context, Dialect, FeatureNames, Rules, SqlError, feature};
 
 impl ViewCopy {
     /// Returns the settings with which the statement must be parsed.
@@ -185,9 +184,6 @@ impl Definition {
 impl Definition {
     pub fn encode(&self) -> Result<Bytes, StoreError> {
         let mut stored = self.clone();
-        if self.dialect == Some(Dialect::STANDARD.0) && !self.needed_features().is_empty() {
-            stored.dialect = Some(NEEDS_FEATURES);
-        }
         if self.all_copies().any(|copy| !copy.features.is_empty()) {
             stored.view_features = self.all_copies().map(|copy| copy.features.clone()).collect();
         }

@@ -4,7 +4,7 @@ use super::*;
 use crate::query::definitions::definition::{Source, Target};
 use crate::stream::StreamId;
 use crate::task::DesiredState;
-use hstream_query::internal::StateFormat::{Basic, Exact};
+use hstream_query::engine::StateFormat::{Basic, Exact};
 use serde_json::{Value, json};
 
 fn definition() -> Definition {
@@ -76,7 +76,7 @@ fn view(features: &[&str], views: &[&Definition]) -> Definition {
 }
 
 #[test]
-fn features_add_only_top_level_fields_and_a_dialect_that_release_0_7_refuses() {
+fn features_add_only_top_level_fields_and_the_marked_dialect_is_decoded() {
     let inner = view(&["a"], &[]);
     let reader = view(&[], &[&view(&[], &[&inner]), &view(&["b"], &[])]);
     for (query, field, names) in
@@ -85,7 +85,10 @@ fn features_add_only_top_level_fields_and_a_dialect_that_release_0_7_refuses() {
         let bytes = query.encode().unwrap();
         assert_eq!(Definition::decode("k", &bytes).unwrap(), query);
         let mut stored: Value = serde_json::from_slice(&bytes).unwrap();
-        assert_eq!((&stored["format"], &stored["dialect"]), (&json!(4), &json!(u32::MAX)));
+        assert_eq!((&stored["format"], &stored["dialect"]), (&json!(4), &json!(2)));
+        let mut marked = stored.clone();
+        marked["dialect"] = json!(u32::MAX);
+        assert_eq!(Definition::decode("k", marked.to_string().as_bytes()).unwrap(), query);
         assert_eq!(stored.as_object_mut().unwrap().remove(field), Some(names));
         assert!(!stored.to_string().contains("features"), "{stored}");
     }

@@ -152,7 +152,7 @@ async fn trim_before(client: &mut Client, stream_name: String, arguments: &Value
 }
 
 fn new_subscription(arguments: &Value) -> Result<Request<api::Subscription>, Status> {
-    let latest = option(arguments, "offset") != "earliest";
+    let latest = option(arguments, "offset") == "latest";
     let mut request = Request::new(api::Subscription {
         subscription_id: text(arguments, "subscription").to_owned(),
         stream_name: text(arguments, "stream").to_owned(),

@@ -221,6 +221,7 @@ impl Adapter {
             "query" => self.rows = Some(self.client()?.query(text(command, "sql")).await?),
             "rows" => return self.rows(command).await,
             "select" => return select(&self.client()?, command).await,
+            "execute" => return execute(&self.client()?, text(command, "sql")).await,
             "first_row" => return first_row(&self.client()?, text(command, "stream")).await,
             "typed" => copy_typed(&self.client()?, command).await?,
             "handle_typed" => return handle_typed(&self.client()?, command).await,
@@ -450,6 +451,12 @@ async fn select(client: &Client, command: &Value) -> Result<Value, Error> {
     let answer = json!({ "rows": all, "columns": rows.columns(), "records_read": rows.progress().map_or(0, |read| read.records) });
     rows.close().await?;
     Ok(answer)
+}
+
+async fn execute(client: &Client, sql: &str) -> Result<Value, Error> {
+    let rows = client.execute(sql, ()).await?;
+    let row_count = rows.row_count();
+    Ok(json!({ "rows": shown(rows.all().await?.into()), "row_count": row_count }))
 }
 
 async fn first_row(client: &Client, stream: &str) -> Result<Value, Error> {

@@ -123,7 +123,7 @@ async fn relay(client: &Client, cases: &[Case]) -> Result<()> {
             client.append("relayed", encode(&by("codec"))?).await?;
             client.append("relayed", Record::hrecord(&HRecord::from_serialize(&by("plain"))?)).await?;
             let insert = format!("INSERT INTO relayed (n, route, {field}) VALUES (:n, :route, :{field})");
-            client.execute_query_with(&insert, &Parameters::from_serialize(&by("insert"))?).await?;
+            client.execute(&insert, Parameters::from_serialize(&by("insert"))?).await?;
         }
     }
     Ok(())

@@ -17,7 +17,7 @@ use crate::adapter::AdapterCommand;
 use anyhow::{Result, ensure};
 use futures::future::try_join_all;
 use hstream_testkit::history::{Event, History, Id, Summary, record_of};
-use hstreamdb::{Client, Offset, StartFrom, StreamOptions, SubscriptionOptions};
+use hstreamdb::{Client, Offset, StreamOptions, SubscriptionOptions};
 use machines::{Machines, REPLICAS};
 use rounds::Plan;
 use std::{
@@ -86,7 +86,7 @@ pub async fn run_on_jetstream(settings: &JetStreamSettings) -> Result<JetStreamR
     direct.create_stream(STREAM, stream).await?;
     let names: Vec<String> = settings.languages.iter().map(|language| language.language.clone()).collect();
     for name in names.iter().map(String::as_str).chain([witness::NAME]) {
-        let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(20);
+        let options = SubscriptionOptions::new().ack_timeout_secs(20);
         direct.create_subscription(&subscription(name), STREAM, options).await?;
     }
     let keys = Arc::new(load::keys(&direct, STREAM).await?);

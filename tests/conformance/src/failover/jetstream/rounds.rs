@@ -56,10 +56,6 @@ impl Victim {
 impl FailureMode {
     /// All modes, with twice as many kills as pauses.
     pub const DEFAULT_MIX: [FailureMode; 3] = [FailureMode::Kill, FailureMode::Kill, FailureMode::Pause];
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `DEFAULT_MIX`")]
-    pub const USUAL: [FailureMode; 3] = Self::DEFAULT_MIX;
 }
 
 /// One injected fault.

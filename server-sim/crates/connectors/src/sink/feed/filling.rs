@@ -10,7 +10,7 @@ use crate::sink::declared::Declared;
 use crate::sink::lines::add_attributes;
 use crate::sink::pending_states::{Amount, ShardOffset, ShardProgress, add};
 use crate::sink::rejected::MAX_WAITING;
-use hstream_records::followers::TailEvent;
+use hstream_records::tailer::TailEvent;
 use hstream_store::{ShardId, StoredBatch};
 use hstreamdb_proto::api::RecordId;
 use hstreamdb_proto::change::Attributes;

@@ -22,7 +22,6 @@ pub(super) fn log_name(producer: u128) -> String {
 
 impl Definition {
     /// Returns the name that the commit log of a source has, whenever it has one.
-    #[doc(hidden)]
     pub fn commit_log_name(&self) -> String {
         log_name(self.producer())
     }

@@ -86,13 +86,11 @@ impl EmbeddedBackup {
     }
 
     /// After the last item, returns the shards of those batches.
-    #[doc(hidden)]
     pub fn incomplete_shards(&self) -> BTreeSet<ShardId> {
         self.missing.iter().filter(|(_, batches)| **batches > 0).map(|(shard, _)| *shard).collect()
     }
 
     /// Sets the names of their streams for the manifest.
-    #[doc(hidden)]
     pub fn set_incomplete_streams(&mut self, names: Vec<String>) {
         self.incomplete_streams = names;
     }

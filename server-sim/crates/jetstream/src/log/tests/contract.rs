@@ -13,4 +13,4 @@ async fn fresh() -> Subject {
     Subject { log, clock, _keep: Box::new(world) }
 }
 
-contract!(fresh, with_conditions);
+contract!(fresh);

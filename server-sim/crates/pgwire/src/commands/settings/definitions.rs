@@ -5,6 +5,7 @@ use super::quantity::{MILLISECONDS, NO_UNIT, SECONDS};
 use super::rule::Rule::{self, Any, Boolean, Choice, Except, Fixed, Integer, Locale, ReadOnly};
 use super::rule::{Definition, plain};
 use super::time_zone::UTC;
+use hstreamdb_proto::edition;
 
 pub(crate) const APPLICATION: &str = "application_name";
 pub(crate) const BYTEA_OUTPUT: &str = "bytea_output";
@@ -13,7 +14,6 @@ pub(crate) const ENCODING: &str = "client_encoding";
 pub(crate) const EXIT_ON_ERROR: &str = "exit_on_error";
 pub(crate) const FLOAT_DIGITS: &str = "extra_float_digits";
 pub(crate) const INTERVAL_STYLE: &str = "IntervalStyle";
-pub(crate) const EDITION: &str = "hstream.edition";
 pub(crate) const MAX_SOURCE_OUTAGE: &str = "hstream.max_source_outage";
 pub(crate) const ONLINE: &str = "hstream.online";
 pub(crate) const SKIP_ERRORS: &str = "hstream.skip_errors";
@@ -32,6 +32,8 @@ pub(super) const TRANSACTION_MODES: [(&str, &str); 3] = [
     (READ_ONLY, "default_transaction_read_only"),
     (DEFERRABLE, "default_transaction_deferrable"),
 ];
+
+pub(super) const DEFAULT_SOURCE_OUTAGE: &str = "5min";
 
 pub(crate) const REPEATABLE_READ: &str = "repeatable read";
 pub(crate) const ISOLATION_LEVELS: [&str; 4] =
@@ -79,12 +81,11 @@ pub(in crate::commands) static DEFINITIONS: &[Definition] = &[
     plain("default_with_oids", "off", Fixed(&Boolean), "Rows have no OIDs."),
     plain(EXIT_ON_ERROR, "off", Boolean, "Whether an error ends the session."),
     plain(FLOAT_DIGITS, "1", Integer(NO_UNIT, -15, 3), "Above 0, floats have their shortest exact form. Otherwise they are rounded."),
-    plain(EDITION, "none", Choice(&["none", "2027", "2028"]), "The edition whose defaults the statements and the other settings get."),
-    plain(MAX_SOURCE_OUTAGE, "0", TIMEOUT, "For how long reads accept a captured table whose source retries after a failure."),
-    plain(ONLINE, "off", Boolean, "Whether a replacement checks its readers first, and serves the previous rows during a rebuild."),
+    plain(MAX_SOURCE_OUTAGE, DEFAULT_SOURCE_OUTAGE, TIMEOUT, "For how long reads accept a captured table whose source retries after a failure."),
+    plain(ONLINE, "on", Boolean, "Whether a replacement checks its readers first, and serves the previous rows during a rebuild."),
     plain(SKIP_ERRORS, "off", Boolean, "Whether reads only warn of failed rows and stopped views, and new views skip failed rows."),
     plain(TRANSACTION_WRITES, "on", Boolean, "Whether a transaction block accepts writes, although ROLLBACK cannot undo them."),
-    plain(UTC_DATES, "on", Boolean, "Whether a view or query may take dates in UTC, although the session is in another time zone."),
+    plain(UTC_DATES, "off", Boolean, "Whether a view or query may take dates in UTC, although the session is in another time zone."),
     plain("idle_in_transaction_session_timeout", "0", TIMEOUT, "Ends a session that is idle for this long in a transaction."),
     plain("idle_session_timeout", "0", TIMEOUT, "Ends a session that is idle for this long outside a transaction."),
     reported("in_hot_standby", "off", ReadOnly(&Boolean), "Every node accepts writes."),
@@ -125,10 +126,13 @@ pub(in crate::commands) static DEFINITIONS: &[Definition] = &[
     plain("transform_null_equals", "off", Fixed(&Boolean), "A comparison with NULL is NULL. Use IS NULL."),
 ];
 
+/// Clients may set it, but it has no effect, and no list has it.
+static UNLISTED: Definition = plain("hstream.edition", edition::YEAR, Rule::Checked(edition::check), "");
+
 pub(super) fn all() -> impl Iterator<Item = &'static Definition> {
     DEFINITIONS.iter().chain(INERT)
 }
 
 pub(in crate::commands) fn find(name: &str) -> Option<&'static Definition> {
-    all().find(|definition| definition.name.eq_ignore_ascii_case(name))
+    all().chain([&UNLISTED]).find(|definition| definition.name.eq_ignore_ascii_case(name))
 }

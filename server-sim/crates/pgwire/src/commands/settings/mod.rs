@@ -21,4 +21,4 @@ pub(super) mod time_zone;
 mod values;
 
 pub use values::Settings;
-pub(super) use values::unknown;
+pub(super) use values::{misspelled, unknown};

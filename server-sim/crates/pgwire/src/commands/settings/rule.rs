@@ -32,6 +32,8 @@ pub(super) enum Rule {
     DateStyle,
     TimeZone,
     SearchPath,
+    /// A function gives the reason for a refusal.
+    Checked(fn(&str) -> Result<(), String>),
     ReadOnly(&'static Rule),
     /// Only the value that it has. PostgreSQL has others.
     Fixed(&'static Rule),
@@ -45,6 +47,7 @@ enum Refusal {
     Invalid,
     Unsupported,
     ReadOnly,
+    Explained(String),
 }
 
 pub(super) const fn plain(
@@ -68,6 +71,7 @@ impl Definition {
                 Error::new(code::FEATURE_NOT_SUPPORTED, format!("{name} \"{value}\" is not supported"))
                     .with_hint(self.description)
             }
+            Refusal::Explained(why) => Error::new(code::INVALID_PARAMETER_VALUE, format!("{name}: {why}")),
             Refusal::Invalid => {
                 let message = format!("invalid value for parameter \"{name}\": \"{value}\"");
                 Error::new(code::INVALID_PARAMETER_VALUE, message).with_hint(self.valid_values())
@@ -134,6 +138,7 @@ impl Rule {
                 return Encoding::named(value).map(|(name, _)| name.to_owned()).ok_or(Refusal::Unsupported);
             }
             Rule::SearchPath => return supported(search_path::is_supported(value), value),
+            Rule::Checked(check) => return check(&lower).map(|()| lower).map_err(Refusal::Explained),
             Rule::ReadOnly(_) => return Err(Refusal::ReadOnly),
             Rule::Fixed(rule) => {
                 return supported(rule.normalize(value, current)?.eq_ignore_ascii_case(current), current);

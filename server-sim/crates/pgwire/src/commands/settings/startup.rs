@@ -1,22 +1,16 @@
 //! Applies the settings in a startup message.
 
-use super::definitions::{EDITION, TIME_ZONE, USER};
-use super::time_zone::{self, UTC};
-use super::values::Settings;
-use crate::SessionStart;
+use super::definitions::USER;
+use super::values::{Settings, misspelled};
 use crate::error::{Error, Result, code};
 
 impl Settings {
-    /// JDBC always sends the zone of its machine. Unless `start` applies it, only a zone in `options` counts.
+    /// A parameter takes precedence over the same setting in `options`.
     pub(in crate::commands) fn at_startup(
         parameters: &[(&str, &str)],
-        start: SessionStart,
         warnings: &mut Vec<Error>,
     ) -> Result<Settings> {
         let mut settings = Settings::default();
-        if let Some(edition) = start.edition {
-            settings.store(EDITION, &edition.to_string());
-        }
         for (_, options) in parameters.iter().filter(|(name, _)| *name == "options") {
             settings.set_options(options)?;
         }
@@ -32,19 +26,11 @@ impl Settings {
                     ));
                 }
                 _ if name.starts_with("_pq_.") => {}
-                _ if !start.applies_client_zone
-                    && name.eq_ignore_ascii_case(TIME_ZONE)
-                    && time_zone::normalize(value).is_none_or(|zone| zone != UTC) =>
-                {
-                    settings.ignore_zone(value)
-                }
                 _ => settings.set(name, value)?,
             }
         }
         settings.reset_transaction_modes();
-        warnings.extend(settings.ignored_zone().map(zone_is_ignored));
-        warnings.extend(settings.custom().filter_map(|(name, _)| settings.lacks_effect(name)));
-        warnings.extend(settings.lacks_effect(EDITION));
+        warnings.extend(settings.custom().filter_map(|(name, _)| misspelled(name)));
         Ok(settings.into_initial())
     }
 
@@ -74,12 +60,4 @@ impl Settings {
         }
         Ok(())
     }
-}
-
-fn zone_is_ignored(zone: &str) -> Error {
-    Error::new(
-        code::WARNING,
-        format!("the client's time zone \"{zone}\" is ignored, so this session uses UTC"),
-    )
-    .with_hint("Run SET TIME ZONE, or start the server with --postgres-client-time-zone.")
 }

@@ -1,9 +1,9 @@
 //! The values of a session's settings.
 
 use super::definitions::{
-    self, APPLICATION, BYTEA_OUTPUT, DATE_STYLE, EDITION, ENCODING, EXIT_ON_ERROR, FLOAT_DIGITS,
-    INTERVAL_STYLE, ISOLATION, READ_ONLY, REPEATABLE_READ, SEARCH_PATH, SKIP_ERRORS, TIME_ZONE,
-    TRANSACTION_MODES, TRANSACTION_WRITES,
+    self, APPLICATION, BYTEA_OUTPUT, DATE_STYLE, ENCODING, EXIT_ON_ERROR, FLOAT_DIGITS, INTERVAL_STYLE,
+    ISOLATION, READ_ONLY, REPEATABLE_READ, SEARCH_PATH, SKIP_ERRORS, TIME_ZONE, TRANSACTION_MODES,
+    TRANSACTION_WRITES,
 };
 use super::quantity::MILLISECONDS;
 use super::search_path;
@@ -11,7 +11,6 @@ use crate::encoding::Encoding;
 use crate::error::{Error, Result, code};
 use crate::types::Style;
 use hstream_zone::Zone;
-use hstreamdb_proto::edition::{Edition, Scope};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,19 +28,17 @@ struct Values {
     changed: BTreeMap<String, String>,
     /// The same after the login. `RESET` returns to these.
     initial: Arc<BTreeMap<String, String>>,
-    ignored_zone: Option<Arc<str>>,
     // These follow from `changed`, so that no statement parses them.
     style: Style,
     encoding: Option<Encoding>,
     hides_public: bool,
-    edition: Option<Edition>,
 }
 
 impl Settings {
     /// Returns the value of a setting, whose name may have any letter case.
     pub fn get(&self, name: &str) -> Option<&str> {
         match definitions::find(name) {
-            Some(definition) => Some(self.chosen(definition.name).unwrap_or(definition.default)),
+            Some(definition) => Some(self.stored(definition.name).unwrap_or(definition.default)),
             None => self.stored(&name.to_ascii_lowercase()),
         }
     }
@@ -52,7 +49,7 @@ impl Settings {
         known.sort_by_cached_key(|known| known.name.to_ascii_lowercase());
         known
             .into_iter()
-            .map(|known| (known.name, self.chosen(known.name).unwrap_or(known.default), known.description))
+            .map(|known| (known.name, self.stored(known.name).unwrap_or(known.default), known.description))
             .chain(self.custom().map(|(name, value)| (name, value, "")))
     }
 
@@ -66,9 +63,7 @@ impl Settings {
 
     /// Returns the value after `RESET`.
     pub fn initial(&self, name: &str) -> &str {
-        let default = || {
-            definitions::find(name).map_or("", |known| self.of_edition(known.name).unwrap_or(known.default))
-        };
+        let default = || definitions::find(name).map_or("", |known| known.default);
         self.0.initial.get(&key(name)).map_or_else(default, String::as_str)
     }
 
@@ -113,15 +108,6 @@ impl Settings {
         self.0.encoding
     }
 
-    /// The zone that the client has named at its login without effect, until the session chooses one.
-    pub(crate) fn ignored_zone(&self) -> Option<&str> {
-        self.0.ignored_zone.as_deref().filter(|_| self.stored(TIME_ZONE).is_none())
-    }
-
-    pub(super) fn ignore_zone(&mut self, zone: &str) {
-        Arc::make_mut(&mut self.0).ignored_zone = Some(zone.into());
-    }
-
     /// The names in `search_path`.
     pub fn search_path(&self) -> Vec<String> {
         search_path::schemas(self.get(SEARCH_PATH).unwrap_or_default())
@@ -154,25 +140,18 @@ impl Settings {
 
     /// Whether the option `ONLINE` is the default of this session.
     pub fn replaces_online(&self) -> bool {
-        self.chosen(definitions::ONLINE) == Some("on")
-    }
-
-    /// The value of `hstream.edition`.
-    #[doc(hidden)]
-    pub fn edition(&self) -> Option<Edition> {
-        self.0.edition
+        self.stored(definitions::ONLINE) != Some("off")
     }
 
     /// The value of `hstream.utc_dates`.
-    #[doc(hidden)]
     pub fn allows_utc_dates(&self) -> bool {
-        self.chosen(definitions::UTC_DATES) != Some("off")
+        self.stored(definitions::UTC_DATES) == Some("on")
     }
 
     /// The value of `hstream.max_source_outage`.
-    #[doc(hidden)]
     pub fn max_source_outage(&self) -> Duration {
-        self.timeout(definitions::MAX_SOURCE_OUTAGE).unwrap_or_default()
+        let chosen = self.stored(definitions::MAX_SOURCE_OUTAGE);
+        duration(chosen.unwrap_or(definitions::DEFAULT_SOURCE_OUTAGE)).unwrap_or_default()
     }
 
     pub fn statement_timeout(&self) -> Option<Duration> {
@@ -237,27 +216,7 @@ impl Settings {
     }
 
     fn timeout(&self, name: &str) -> Option<Duration> {
-        let milliseconds = MILLISECONDS.parse(self.chosen(name)?)? as u64;
-        (milliseconds > 0).then(|| Duration::from_millis(milliseconds))
-    }
-
-    /// Returns the value that the session has set, or else that of its edition.
-    fn chosen(&self, name: &str) -> Option<&str> {
-        self.stored(name).or_else(|| self.of_edition(name))
-    }
-
-    fn of_edition(&self, name: &str) -> Option<&'static str> {
-        self.0.edition?.values(Scope::Session).find(|(option, _)| *option == name).map(|(_, value)| value)
-    }
-
-    /// Returns a warning if a setting with this server's prefix is valid, but does nothing.
-    pub(crate) fn lacks_effect(&self, name: &str) -> Option<Error> {
-        if !name.eq_ignore_ascii_case(EDITION) {
-            return misspelled(name);
-        }
-        let edition = self.0.edition.filter(|edition| !edition.has_scope(Scope::Session))?;
-        let warning = Error::new(code::WARNING, format!("edition {edition} has no entries for sessions"));
-        Some(warning.with_hint(format!("Set {EDITION} to {}.", Edition::NEWEST)))
+        duration(self.stored(name)?)
     }
 
     fn stored(&self, name: &str) -> Option<&str> {
@@ -296,10 +255,6 @@ impl Settings {
                 let encoding = Encoding::named(value(ENCODING)).and_then(|(_, encoding)| encoding);
                 Arc::make_mut(&mut self.0).encoding = encoding;
             }
-            EDITION => {
-                let edition = value(EDITION).parse().ok();
-                Arc::make_mut(&mut self.0).edition = edition;
-            }
             SEARCH_PATH => {
                 let hides_public = self.search_path().iter().all(|schema| schema != "public");
                 Arc::make_mut(&mut self.0).hides_public = hides_public;
@@ -307,6 +262,12 @@ impl Settings {
             _ => {}
         }
     }
+}
+
+/// Returns `None` for 0.
+fn duration(value: &str) -> Option<Duration> {
+    let milliseconds = MILLISECONDS.parse(value)? as u64;
+    (milliseconds > 0).then(|| Duration::from_millis(milliseconds))
 }
 
 /// The name under which a setting is stored.
@@ -328,7 +289,7 @@ pub(crate) fn unknown(name: &str) -> Error {
 }
 
 /// Returns the warning for an unknown name with this server's prefix. It is valid as a custom setting.
-fn misspelled(name: &str) -> Option<Error> {
+pub(crate) fn misspelled(name: &str) -> Option<Error> {
     let has_prefix = name.split('.').next().is_some_and(|prefix| prefix.eq_ignore_ascii_case("hstream"));
     (has_prefix && is_custom(name)).then(|| Error { code: code::WARNING, ..unknown(name) })
 }

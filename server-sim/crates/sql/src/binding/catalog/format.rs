@@ -5,8 +5,7 @@ use crate::binding::revisions::constant_text;
 use crate::binding::scope::Binder;
 use crate::catalog::functions::IDENTIFIER;
 use crate::values::declared::Scalar;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::SessionUse;
+use hstream_query::engine::{SessionUse, SqlError};
 use hstreamdb_proto::sql_error::SqlState;
 
 /// Returns the template with only `%s` and `%%`, and the position and the letter of each `%s`. Returns `None` if the

@@ -8,8 +8,7 @@ mod relations;
 pub(crate) use relations::relation;
 
 use crate::catalog::{CatalogScan, ONLY_IN_READS};
-use hstream_query::engine::{Command, SqlError, Statement};
-use hstream_query::internal::{Cause, Session, SessionUse};
+use hstream_query::engine::{Action, Cause, Session, SessionUse, SqlError};
 use std::sync::Arc;
 
 /// The binder's state for the catalog.
@@ -21,9 +20,9 @@ pub(super) struct CatalogState {
 }
 
 /// Refuses a statement that needs the session and may run on another node. Returns what a run must supply.
-pub(super) fn check_use(needs: SessionUse, command: &Command) -> Result<SessionUse, SqlError> {
-    match (needs, command) {
-        (_, Command::Statement(Statement::Select { emits: false, .. })) => Ok(needs),
+pub(super) fn check_use(needs: SessionUse, action: &Action) -> Result<SessionUse, SqlError> {
+    match (needs, action) {
+        (_, Action::Select { emits: false, .. }) => Ok(needs),
         (SessionUse::None | SessionUse::FactsOrDefaults, _) => Ok(SessionUse::None),
         _ => Err(Cause::Plan.error(format!("reading the catalog, a setting or the user {ONLY_IN_READS}"))),
     }

@@ -9,8 +9,7 @@ use crate::expressions::{Expression, Operation, aggregates};
 use crate::logical::query::{Rows, names};
 use crate::logical::select::{Aggregate, Grouping, Item};
 use crate::values::Value;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::feature;
+use hstream_query::engine::{SqlError, feature};
 
 const COLUMN: &str = "array";
 

@@ -5,8 +5,7 @@ use crate::binding::{self, Purpose};
 use crate::logical::operator_plans::JoinKind::{self, Anti, Inner, Left, Semi};
 use crate::logical::query::{Block, Blocks};
 use hstream_query::Engine as _;
-use hstream_query::engine::{Command, Context, Dialect, Query, SqlError, Statement};
-use hstream_query::internal::{Schema, SchemaColumn, SchemaKind};
+use hstream_query::engine::{Action, Context, Dialect, Query, Schema, SchemaColumn, SchemaKind, SqlError};
 use std::sync::Arc;
 
 /// `t (id, k, v)` and `u (id, k, w)` are of this kind. Every other name is an undeclared stream.
@@ -22,7 +21,7 @@ fn context(kind: SchemaKind) -> Context {
 
 fn parsed(text: &str, context: &Context) -> Result<Query, SqlError> {
     match Sql.parse(text, context)? {
-        Command::Statement(Statement::Select { query, .. }) => Ok(query),
+        Action::Select { query, .. } => Ok(query),
         other => panic!("{text}: {other:?}"),
     }
 }

@@ -9,8 +9,7 @@ use crate::syntax::columns::ColumnDefinition;
 use crate::syntax::table::Alteration;
 use crate::syntax::table_change::Target;
 use crate::values::declared::{ColumnType, DeclaredColumn, Scalar};
-use hstream_query::engine::{Command, SqlError};
-use hstream_query::internal::{Lineage, Schema, SchemaColumn, ZoneUse};
+use hstream_query::engine::{Action, Lineage, Schema, SchemaColumn, SqlError, TableChange, ZoneUse};
 use hstreamdb_proto::sql_error::Fault;
 use std::collections::BTreeMap;
 
@@ -21,7 +20,7 @@ impl Binder<'_> {
         target: &Target,
         stored: &str,
         alterations: &[Alteration],
-    ) -> Result<Command, SqlError> {
+    ) -> Result<Action, SqlError> {
         let (old, mut defaults) = with_definition(stored, |table, source| {
             let default =
                 |column: &ColumnDefinition| Some(source.text(&column.default.as_ref()?.tokens).to_owned());
@@ -102,13 +101,13 @@ impl Binder<'_> {
             Ok(format!("CREATE TABLE {name} ({columns}) {tail}").trim_end().to_owned())
         })?;
         plan(&statement).map_err(|error| self.error(target.at, error.fault()))?;
-        Ok(Command::AlterTable {
+        Ok(Action::AlterTable(TableChange {
             name: target.name.clone(),
             statement,
             previous: stored.to_owned(),
             dropped,
             widened,
-        })
+        }))
     }
 
     /// Binds a new column, whose default is also the value in the existing rows.

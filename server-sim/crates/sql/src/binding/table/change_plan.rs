@@ -18,11 +18,12 @@ use crate::logical::table_change::{
     Assignments, ChangeAction, ChangePlan, Conflict, Matches, NewRows, Selection,
 };
 use crate::syntax::ast;
-use crate::syntax::table_change::{Action, Body, ChangeStatement, Insert, Inserted, Text};
+use crate::syntax::table_change::{self, Body, ChangeStatement, Insert, Inserted, Text};
 use crate::values::Value;
 use crate::values::record::Column;
-use hstream_query::engine::{Command, Context, Options, Query, Source, SqlError};
-use hstream_query::internal::{SchemaColumn, TableStatement, Verb};
+use hstream_query::engine::{
+    Action, Context, Options, Query, SchemaColumn, Source, SqlError, TableStatement, Verb,
+};
 use std::sync::Arc;
 
 impl Binder<'_> {
@@ -32,7 +33,7 @@ impl Binder<'_> {
         scope: RowScope<'_>,
         statement: &ChangeStatement,
         definition: &str,
-    ) -> Result<Command, SqlError> {
+    ) -> Result<Action, SqlError> {
         let (verb, action) = match &statement.body {
             Body::Truncate => (Verb::Truncate, ChangeAction::Delete(Matches::Where(None))),
             Body::Insert(insert) => {
@@ -55,10 +56,10 @@ impl Binder<'_> {
         let returning = statement.returning.as_ref().map(|text| self.returning(scope, text)).transpose()?;
         let names = returning.as_ref().map(|items| items.iter().map(|(name, _)| name.clone()).collect());
         let plan = ChangePlan { action, returning: returning.unwrap_or_default(), further: Vec::new() };
-        // The command tag of a session has the count.
+        // The action tag of a session has the count.
         let reveals_rows =
             verb != Verb::Truncate && !matches!(plan.action, ChangeAction::Insert(_, Conflict::Fail));
-        Ok(Command::ChangeTable(TableStatement {
+        Ok(Action::ChangeTable(TableStatement {
             table: scope.table.name.clone(),
             definition: definition.to_owned(),
             verb,
@@ -89,13 +90,17 @@ impl Binder<'_> {
     fn row_condition(
         &mut self,
         scope: RowScope<'_>,
-        action: &Action,
+        action: &table_change::Action,
     ) -> Result<Option<Expression>, SqlError> {
         let stored = action.condition.as_ref().map(|text| self.row_text(scope, Clause::Where, text));
         Ok(stored.transpose()?.map(|stored| self.at_now(scope, stored.expression)))
     }
 
-    fn assignments(&mut self, scope: RowScope<'_>, action: &Action) -> Result<Assignments, SqlError> {
+    fn assignments(
+        &mut self,
+        scope: RowScope<'_>,
+        action: &table_change::Action,
+    ) -> Result<Assignments, SqlError> {
         let columns = action.assignments.iter().zip(self.assigned_columns(scope.table, action)?);
         let assignments =
             columns.map(|((_, written), column)| match self.assigned_literal(scope, column, written)? {
@@ -206,7 +211,7 @@ impl Binder<'_> {
         &mut self,
         scope: RowScope<'_>,
         statement: &ChangeStatement,
-        action: &Action,
+        action: &table_change::Action,
     ) -> Result<(Matches, Assignments), SqlError> {
         let (scope, table, at) = (RowScope { is_qualified: true, ..scope }, scope.table, statement.target.at);
         let alias = quoted(statement.alias.as_ref().unwrap_or(&table.name));

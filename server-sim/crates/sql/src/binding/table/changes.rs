@@ -10,9 +10,9 @@ use crate::logical::equalities::candidates;
 use crate::logical::select::WINDOW;
 use crate::logical::table::{TablePlan, write_id};
 use crate::syntax::ast;
-use crate::syntax::table_change::{Action, Body, Insert, Inserted};
+use crate::syntax::table_change::{self, Body, Insert, Inserted};
 use crate::values::Value;
-use hstream_query::engine::{Command, Output, SqlError, Statement};
+use hstream_query::engine::{Action, Output, SqlError};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::collections::HashSet;
 
@@ -45,12 +45,8 @@ impl<'t> Changes<'t> {
         }
     }
 
-    fn finish(self) -> Command {
-        let stream = self.table.name.clone();
-        match <[Output; 1]>::try_from(self.records) {
-            Ok([record]) => Command::Statement(Statement::Insert { stream, record }),
-            Err(records) => Command::InsertRows { stream, records },
-        }
+    fn finish(self) -> Action {
+        Action::Insert { stream: self.table.name.clone(), records: self.records }
     }
 }
 
@@ -60,7 +56,7 @@ impl Binder<'_> {
         &mut self,
         scope: RowScope<'_>,
         body: &Body,
-    ) -> Result<Option<Command>, SqlError> {
+    ) -> Result<Option<Action>, SqlError> {
         match body {
             Body::Insert(insert) => self.insert_rows(scope, insert),
             Body::Change(action) => self.change_rows(scope, action),
@@ -68,7 +64,7 @@ impl Binder<'_> {
         }
     }
 
-    fn insert_rows(&mut self, scope: RowScope<'_>, insert: &Insert) -> Result<Option<Command>, SqlError> {
+    fn insert_rows(&mut self, scope: RowScope<'_>, insert: &Insert) -> Result<Option<Action>, SqlError> {
         let (Inserted::Values(rows), table) = (&insert.rows, scope.table) else { return Ok(None) };
         let listed = self.inserted_columns(table, insert)?;
         let mut changes = Changes::new(table);
@@ -93,7 +89,11 @@ impl Binder<'_> {
     }
 
     /// Binds `UPDATE` or `DELETE` with a condition that gives the keys.
-    fn change_rows(&mut self, scope: RowScope<'_>, action: &Action) -> Result<Option<Command>, SqlError> {
+    fn change_rows(
+        &mut self,
+        scope: RowScope<'_>,
+        action: &table_change::Action,
+    ) -> Result<Option<Action>, SqlError> {
         let Some(text) = action.condition.as_ref().filter(|_| !action.reads_other_rows) else {
             return Ok(None);
         };
@@ -177,7 +177,7 @@ impl Binder<'_> {
     fn deferred(
         &mut self,
         scope: RowScope<'_>,
-        action: &Action,
+        action: &table_change::Action,
         condition: Option<Stored>,
     ) -> Result<Option<Deferred>, SqlError> {
         let columns = self.assigned_columns(scope.table, action)?;

@@ -30,19 +30,19 @@ use crate::syntax::table::TableStatement;
 use crate::syntax::table_change::{Body, ChangeStatement, Insert, Inserted, Target};
 use chrono::{SubsecRound as _, Utc};
 use clauses::RowScope;
-use hstream_query::engine::{Command, Context, SqlError, Statement};
+use hstream_query::engine::{Action, Context, QueryCreation, QueryTarget, SqlError};
 
 /// Binds a statement. Returns `None` if it is also a statement about a stream, and must be bound as that.
 pub(super) fn statement(
     statement: TableStatement,
     source: &Source<'_>,
     context: &Context,
-) -> Result<Option<Command>, SqlError> {
+) -> Result<Option<Action>, SqlError> {
     let mut binder = Binder::new(source, context)?;
     if !matches!(statement, TableStatement::Change(_)) {
         check_stored_size(source.text)?;
     }
-    let command = match statement {
+    let action = match statement {
         TableStatement::Create { table, is_explained } => {
             let is_stream = binder.rules.session.keyless_tables
                 && table.columns.primary_key.is_empty()
@@ -62,10 +62,10 @@ pub(super) fn statement(
                 }
             }
             if is_explained {
-                return Ok(Some(Command::Statement(Statement::Explain(query))));
+                return Ok(Some(Action::Explain(query)));
             }
-            let create = Statement::CreateView { name: table.target.name, query, options, or_replace: false };
-            if table.if_not_exists { Command::IfNotExists(create) } else { Command::Statement(create) }
+            let creation = QueryCreation::new(QueryTarget::View, table.target.name, query, options);
+            Action::CreateQuery(QueryCreation { if_not_exists: table.if_not_exists, ..creation })
         }
         TableStatement::FromSource(tables, options) => binder.source_tables(tables, &options)?,
         TableStatement::Alter(target, alterations) => {
@@ -75,14 +75,14 @@ pub(super) fn statement(
         }
         TableStatement::ClearWarnings(target) => {
             stored_text(&target, source, context, "ALTER TABLE changes only tables")?;
-            Command::ClearWarnings(target.name)
+            Action::ClearWarnings(target.name)
         }
         TableStatement::Change(statement) => match binder.change(&statement, context)? {
-            Some(command) => command,
+            Some(action) => action,
             None => return Ok(None),
         },
     };
-    binder.check_parameters().map(|()| Some(command))
+    binder.check_parameters().map(|()| Some(action))
 }
 
 fn stored_text<'c>(
@@ -94,7 +94,7 @@ fn stored_text<'c>(
     let message = || format!("there is no table {}, and {rule}", target.name);
     context.tables.get(&target.name).map(String::as_str).ok_or_else(|| SqlError {
         at: source.error(target.at, "").at,
-        ..hstream_query::internal::Cause::NoTable.error(message())
+        ..hstream_query::engine::Cause::NoTable.error(message())
     })
 }
 
@@ -104,7 +104,7 @@ impl Binder<'_> {
         &mut self,
         statement: &ChangeStatement,
         context: &Context,
-    ) -> Result<Option<Command>, SqlError> {
+    ) -> Result<Option<Action>, SqlError> {
         let ChangeStatement { target, body, returning, .. } = statement;
         let rule = match body {
             Body::Insert(insert) if !context.tables.contains_key(&target.name) => {
@@ -144,8 +144,8 @@ impl Binder<'_> {
         {
             return Ok(Some(records));
         }
-        let command = self.change_plan(RowScope { has_outcome: true, ..scope }, statement, definition)?;
-        self.note_change(table, body, &command);
-        Ok(Some(command))
+        let action = self.change_plan(RowScope { has_outcome: true, ..scope }, statement, definition)?;
+        self.note_change(table, body, &action);
+        Ok(Some(action))
     }
 }

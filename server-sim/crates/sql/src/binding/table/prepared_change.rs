@@ -17,8 +17,8 @@ use crate::syntax::table_change::{Body, Inserted};
 use crate::syntax::{Source, check_stored_size};
 use crate::values::Value;
 use chrono::{DateTime, SubsecRound as _, Utc};
-use hstream_query::engine::{Command, Context};
-use hstream_query::internal::{ParameterSet, Repetition, TableStatement, step_limit};
+use hstream_query::engine::{Action, Context, ParameterSet, Repetition, TableStatement};
+use hstream_query::step_limit;
 use hstreamdb_proto::sql_value::declared::Scalar;
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use sqlparser::ast::Expr;
@@ -50,9 +50,9 @@ pub(in crate::binding) struct PreparedChange {
 
 impl Binder<'_> {
     /// Notes the plan of a change, if the statement is being described.
-    pub(super) fn note_change(&self, table: &Arc<TablePlan>, body: &Body, command: &Command) {
+    pub(super) fn note_change(&self, table: &Arc<TablePlan>, body: &Body, action: &Action) {
         let Some(parameters) = self.findings().map(|findings| findings.parameters.clone()) else { return };
-        if let Command::ChangeTable(statement) = command
+        if let Action::ChangeTable(statement) = action
             && parameters.iter().all(|one| one.uses == one.plain_uses)
             // A longer `INSERT` is bound in portions.
             && check_stored_size(self.source.text).is_ok()
@@ -122,8 +122,8 @@ impl Binder<'_> {
     }
 }
 
-/// See [`Internals::prepared_change`](hstream_query::internal::Internals::prepared_change).
-pub(crate) fn prepared_change(context: &Context) -> Option<Command> {
+/// See [`Engine::prepared_change`](hstream_query::engine::Engine::prepared_change).
+pub(crate) fn prepared_change(context: &Context) -> Option<Action> {
     let prepared = context.attachment.get::<PreparedChange>()?;
     let typed = context.typed_parameters.as_ref()?;
     if typed.sets.iter().any(|set| *set.types != *prepared.types) {
@@ -147,7 +147,7 @@ pub(crate) fn prepared_change(context: &Context) -> Option<Command> {
             plan.further.extend(in_time.map_while(|set| run.plan(set)));
         }
     }
-    Some(Command::ChangeTable(TableStatement { bound: Arc::new(plan), ..prepared.statement.clone() }))
+    Some(Action::ChangeTable(TableStatement { bound: Arc::new(plan), ..prepared.statement.clone() }))
 }
 
 struct Run<'a> {
@@ -222,7 +222,7 @@ impl Run<'_> {
 mod tests {
     use super::*;
     use crate::binding;
-    use hstream_query::internal::{SessionRules, TypedParameters, feature};
+    use hstream_query::engine::{SessionRules, TypedParameters, feature};
 
     const TYPES: [&str; 13] = [
         "SMALLINT",
@@ -264,8 +264,8 @@ mod tests {
         "DELETE FROM t WHERE v = $1 RETURNING k",
     ];
 
-    fn shown(command: Command) -> String {
-        let Command::ChangeTable(statement) = command else { panic!("{command:?}") };
+    fn shown(action: Action) -> String {
+        let Action::ChangeTable(statement) = action else { panic!("{action:?}") };
         format!("{statement:?} {:?}", statement.bound.downcast_ref::<ChangePlan>().unwrap())
     }
 

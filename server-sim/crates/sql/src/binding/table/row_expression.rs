@@ -13,9 +13,8 @@ use crate::syntax::text_cache::TextCache;
 use crate::syntax::with_cursor;
 use crate::values::record::Column;
 use crate::values::{Types, Value};
-use hstream_query::engine::{Context, SqlError};
-use hstream_query::internal::feature::CORRECTIONS;
-use hstream_query::internal::{Release, Schema};
+use hstream_query::engine::feature::CORRECTIONS;
+use hstream_query::engine::{Context, Release, Schema, SqlError};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::sync::Arc;
 

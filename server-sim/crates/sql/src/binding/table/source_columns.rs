@@ -8,9 +8,9 @@ use crate::syntax::ast::Setting;
 use crate::values::Type;
 use crate::values::decimal::MAX_DIGITS;
 use crate::values::declared::{ColumnType, Scalar};
-use hstream_query::engine::{Command, SqlError};
-use hstream_query::internal::{
-    CatalogCommand, Cause, Lineage, Schema, SchemaColumn, SchemaKind, SourceTables, TableSchema, quoted_name,
+use hstream_query::engine::{
+    Action, Cause, Lineage, Schema, SchemaColumn, SchemaKind, SourceTables, SqlError, TableSchema,
+    quoted_name,
 };
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ impl Binder<'_> {
         &mut self,
         mut tables: SourceTables,
         settings: &[Setting],
-    ) -> Result<Command, SqlError> {
+    ) -> Result<Action, SqlError> {
         let mut options = Vec::new();
         for setting in settings {
             match &mut tables {
@@ -41,7 +41,7 @@ impl Binder<'_> {
             }
         }
         options.push(format!("{FOLLOW_SOURCE} = TRUE"));
-        Ok(Command::Catalog(CatalogCommand::CreateTables(tables, options)))
+        Ok(Action::CreateTables(tables, options))
     }
 }
 

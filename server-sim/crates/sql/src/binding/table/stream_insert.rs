@@ -8,8 +8,9 @@ use crate::syntax::NEEDS_TABLE;
 use crate::syntax::table_change::{ChangeStatement, Insert, Inserted, Target};
 use crate::values::declared::DeclaredColumn;
 use chrono::Utc;
-use hstream_query::engine::{Command, Context, SqlError};
-use hstream_query::internal::{Schema, SchemaColumn, SchemaKind, TableStatement, Verb};
+use hstream_query::engine::{
+    Action, Context, Schema, SchemaColumn, SchemaKind, SqlError, TableStatement, Verb,
+};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::sync::Arc;
 
@@ -22,7 +23,7 @@ impl Binder<'_> {
         ChangeStatement { target, returning, .. }: &ChangeStatement,
         insert: &Insert,
         context: &Context,
-    ) -> Result<Option<Command>, SqlError> {
+    ) -> Result<Option<Action>, SqlError> {
         if !matches!(&insert.rows, Inserted::Select(select, _) if select.emit.is_none()) {
             return Ok(None);
         } else if insert.conflict.is_some() || returning.is_some() {
@@ -42,7 +43,7 @@ impl Binder<'_> {
         selection.target = None;
         let key = table.schema.columns.iter().position(|column| column.name == KEY && !column.is_quoted);
         let columns = table.columns.into_iter().map(|column| column.declared).zip(values).collect();
-        Ok(Some(Command::AppendSelected(TableStatement {
+        Ok(Some(Action::AppendSelected(TableStatement {
             table: table.name,
             definition: String::new(),
             verb: Verb::Insert,

@@ -1,13 +1,14 @@
 //! Declared columns in `CREATE STREAM`, `ALTER STREAM` and `INSERT`.
 
 use crate::binding::statement;
-use hstream_query::engine::{Command, Context, Dialect, Statement};
-use hstream_query::internal::{CatalogCommand, Schema, changed_schema};
+use hstream_query::engine::{
+    Action, Context, Dialect, QueryCreation, Schema, StreamCreation, changed_schema,
+};
 use std::sync::Arc;
 
 fn declared(columns: &str) -> Arc<Schema> {
     match statement(&format!("CREATE STREAM s {columns}"), &Context::new(Dialect::STANDARD)) {
-        Ok(Command::Catalog(CatalogCommand::CreateStream { schema: Some(schema), .. })) => schema,
+        Ok(Action::CreateStream(StreamCreation { schema: Some(schema), .. })) => schema,
         other => panic!("{columns}: {other:?}"),
     }
 }
@@ -48,9 +49,7 @@ fn the_actions_of_alter_apply_in_order() {
         ("DROP ALL COLUMNS, ADD (A INT NOT NULL), ALTER a DROP NOT NULL", "(A INTEGER)"),
     ] {
         let command = statement(&format!("ALTER STREAM s {actions}"), &context());
-        let Ok(Command::Catalog(CatalogCommand::AlterColumns(_, changes))) = command else {
-            panic!("{command:?}")
-        };
+        let Ok(Action::AlterColumns(_, changes)) = command else { panic!("{command:?}") };
         assert_eq!(
             changed_schema(Some(&declared("(a TEXT)")), &changes).unwrap().0.unwrap().column_list(),
             expected
@@ -107,7 +106,7 @@ fn a_query_can_fill_a_declared_stream_with_values_that_may_fit() {
 #[test]
 fn the_column_list_of_a_view_becomes_aliases_in_its_text() {
     let text = r#"CREATE VIEW v (k, "Top", n) AS SELECT u.k, MAX(x) m, COUNT(*)FROM u GROUP BY k;"#;
-    let Ok(Command::Statement(Statement::CreateView { query, .. })) = statement(text, &context()) else {
+    let Ok(Action::CreateQuery(QueryCreation { query, .. })) = statement(text, &context()) else {
         panic!("{text}")
     };
     assert_eq!(query.text, r#"SELECT u.k, MAX(x) AS "Top" , COUNT(*) AS n FROM u GROUP BY k"#);

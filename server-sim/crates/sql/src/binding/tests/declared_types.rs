@@ -6,8 +6,9 @@ use crate::binding::{self, Purpose};
 use crate::testing::{JSON, batch, dropped, object, record, shown, values};
 use bytes::Bytes;
 use hstream_query::Engine as _;
-use hstream_query::engine::{Command, Context, Dialect, Query, SqlError, Statement, Step};
-use hstream_query::internal::{Schema, SchemaColumn, SchemaKind};
+use hstream_query::engine::{
+    Action, Context, Dialect, Query, Schema, SchemaColumn, SchemaKind, SqlError, Step,
+};
 use std::sync::Arc;
 
 /// The stream `d` is declared, and every other stream is not.
@@ -31,7 +32,7 @@ fn context() -> Context {
 
 fn query(select: &str, context: &Context) -> Result<Query, SqlError> {
     match Sql.parse(&format!("{select} EMIT CHANGES;"), context)? {
-        Command::Statement(Statement::Select { query, .. }) => Ok(query),
+        Action::Select { query, .. } => Ok(query),
         other => panic!("{other:?}"),
     }
 }

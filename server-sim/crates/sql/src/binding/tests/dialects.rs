@@ -3,12 +3,11 @@
 use crate::Sql;
 use crate::testing::parsed;
 use hstream_query::Engine as _;
-use hstream_query::engine::{Context, Dialect, Query, Source, Statement};
-use hstream_query::internal::Release;
+use hstream_query::engine::{Action, Context, Dialect, Query, QueryCreation, Release, Source};
 
 fn query(text: &str) -> Query {
     match parsed(text).unwrap() {
-        Statement::Select { query, .. } | Statement::CreateView { query, .. } => query,
+        Action::Select { query, .. } | Action::CreateQuery(QueryCreation { query, .. }) => query,
         other => panic!("{other:?}"),
     }
 }

@@ -4,7 +4,7 @@ use crate::Sql;
 use crate::binding::identity_of;
 use crate::testing::{batch, object, plain_members};
 use hstream_query::Engine;
-use hstream_query::engine::{Command, Context, Dialect, SqlError, Statement};
+use hstream_query::engine::{Action, Context, Dialect, SqlError};
 use hstream_testkit::sample;
 
 const ROWS: [&str; 2] = [
@@ -14,9 +14,7 @@ const ROWS: [&str; 2] = [
 
 /// Runs a query over rows, and returns the fields of its results.
 fn run(text: &str, context: &Context, rows: &[&str]) -> Result<String, SqlError> {
-    let Command::Statement(Statement::Select { query, .. }) =
-        Sql.parse(&format!("{text} EMIT CHANGES;"), context)?
-    else {
+    let Action::Select { query, .. } = Sql.parse(&format!("{text} EMIT CHANGES;"), context)? else {
         panic!("{text}")
     };
     let records: Vec<_> = rows.iter().map(|row| object(row)).collect();

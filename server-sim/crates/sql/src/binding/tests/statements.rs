@@ -2,7 +2,11 @@
 
 use crate::binding::{columns, statement};
 use crate::testing::plain;
-use hstream_query::engine::{Command, Context, Dialect, Kind, Options, Query, Statement};
+use hstream_query::engine::{
+    Action, Context, Dialect, Kind, Options, Query, QueryCreation, QueryTarget, StreamCreation,
+};
+use hstreamdb_proto::api::CreateConnectorRequest;
+use hstreamdb_proto::management::AlterStreamRequest;
 use std::time::Duration;
 
 fn query(text: &str, sources: &[&str]) -> Query {
@@ -11,13 +15,12 @@ fn query(text: &str, sources: &[&str]) -> Query {
 }
 
 /// Reads a statement that means the same in both dialects.
-fn read(text: &str) -> Statement {
+fn read(text: &str) -> Action {
     let [first, standard] = [Dialect::FIRST, Dialect::STANDARD].map(|dialect| {
         statement(text, &Context::new(dialect)).unwrap_or_else(|error| panic!("{text}: {error}"))
     });
     assert_eq!(first, standard, "{text}");
-    let Command::Statement(statement) = first else { panic!("{text}") };
-    statement
+    first
 }
 
 #[test]
@@ -31,18 +34,22 @@ fn streams_are_created_with_options_and_queries() {
     let name = "rides".to_owned();
     assert_eq!(
         read("CREATE STREAM rides WITH (REPLICATE = 3, duration = INTERVAL 2 DAY, SHARDS = 4);"),
-        Statement::CreateStream { name: name.clone(), options: options.clone() }
+        Action::CreateStream(StreamCreation { name: name.clone(), options, ..StreamCreation::default() })
     );
     assert_eq!(
         read("create stream rides;"),
-        Statement::CreateStream { name: name.clone(), options: Options::default() }
+        Action::CreateStream(StreamCreation { name, ..StreamCreation::default() })
     );
     let text = "SELECT line, delay\n FROM rides /* all */ WHERE delay > 300";
-    let late = |text: &str, options, or_replace| Statement::CreateStreamAs {
-        name: "late".into(),
-        query: query(text, &["rides"]),
-        options,
-        or_replace,
+    let late = |text: &str, options, or_replace| {
+        Action::CreateQuery(QueryCreation {
+            into: QueryTarget::NewStream,
+            name: "late".into(),
+            query: query(text, &["rides"]),
+            options,
+            or_replace,
+            if_not_exists: false,
+        })
     };
     let created = read(&format!("CREATE STREAM late AS {text} ;  // done"));
     assert_eq!(created, late(text, Options::default(), false));
@@ -53,41 +60,48 @@ fn streams_are_created_with_options_and_queries() {
     let text = "SELECT line, MAX(delay) AS top FROM rides GROUP BY line";
     assert_eq!(
         read(&format!("CREATE VIEW worst AS {text};")),
-        Statement::CreateView {
+        Action::CreateQuery(QueryCreation {
+            into: QueryTarget::View,
             name: "worst".into(),
             query: Query { is_grouped: true, is_view: true, ..query(text, &["rides"]) },
             options: Options::default(),
             or_replace: false,
-        }
+            if_not_exists: false
+        })
     );
 }
 
 #[test]
 fn connectors_are_created_in_both_spellings() {
-    let connector = |is_source, if_not_exists| Statement::CreateConnector {
-        name: "crm".into(),
-        is_source,
-        target: "mysql".into(),
+    let connector = |kind: &str, if_not_exists| Action::CreateConnector {
+        request: CreateConnectorRequest {
+            name: "crm".into(),
+            r#type: kind.into(),
+            target: "mysql".into(),
+            config: r#"{"host":"db1","port":3306,"tables":["a"],"tls":true}"#.into(),
+        },
         if_not_exists,
-        config: r#"{"host":"db1","port":3306,"tables":["a"],"tls":true}"#.into(),
     };
     let options = r#"WITH ("host" = 'db1', port = 3306, tables = {'a'}, "tls" = TRUE);"#;
-    assert_eq!(read(&format!("CREATE SOURCE CONNECTOR crm FROM mysql {options}")), connector(true, false));
+    assert_eq!(
+        read(&format!("CREATE SOURCE CONNECTOR crm FROM mysql {options}")),
+        connector("SOURCE", false)
+    );
     assert_eq!(
         read(&format!("CREATE SINK CONNECTOR crm TO mysql IF NOT EXIST {options}")),
-        connector(false, true)
+        connector("SINK", true)
     );
     let documented = options.replace("'db1'", "\"db1\"");
     assert_eq!(
         read(&format!("CREATE SINK CONNECTOR IF NOT EXISTS crm TO mysql {documented}")),
-        connector(false, true)
+        connector("SINK", true)
     );
 }
 
 #[test]
 fn queries_are_read_with_windows() {
     let select = |text: &str| match read(&format!("{text};")) {
-        Statement::Select { query, emits: true, .. } => {
+        Action::Select { query, emits: true, .. } => {
             (query.sources.join(" "), query.is_grouped, query.text == text)
         }
         other => panic!("{other:?}"),
@@ -108,8 +122,7 @@ fn queries_are_read_with_windows() {
         let text = format!("{text} EMIT CHANGES");
         assert_eq!(select(&text), (sources.to_owned(), is_grouped, true), "{text}");
     }
-    let Statement::Select { query, emits: false, .. } = read("SELECT top FROM worst WHERE line = 'U2';")
-    else {
+    let Action::Select { query, emits: false, .. } = read("SELECT top FROM worst WHERE line = 'U2';") else {
         panic!("it has no EMIT")
     };
     assert_eq!(query.sources, ["worst"]);
@@ -133,25 +146,30 @@ fn statements_of_the_published_tests_and_manual_are_read() {
 #[test]
 fn the_other_statements_are_read() {
     let name = || "q1".to_owned();
-    let drop = |kind, if_exists| Statement::Drop { kind, name: name(), if_exists };
+    let drop = |kind, if_exists| Action::Drop { kind, name: name(), if_exists };
     let explained = query("SELECT a FROM s", &["s"]);
     for (text, expected) in [
-        ("SHOW STREAMS;", Statement::Show(Kind::Stream)),
-        ("SHOW QUERIES;", Statement::Show(Kind::Query)),
-        ("SHOW VIEWS;", Statement::Show(Kind::View)),
-        ("SHOW CONNECTORS;", Statement::Show(Kind::Connector)),
+        ("SHOW STREAMS;", Action::Show(Kind::Stream)),
+        ("SHOW QUERIES;", Action::Show(Kind::Query)),
+        ("SHOW VIEWS;", Action::Show(Kind::View)),
+        ("SHOW CONNECTORS;", Action::Show(Kind::Connector)),
         ("DROP STREAM q1;", drop(Kind::Stream, false)),
         ("DROP VIEW q1 IF EXISTS;", drop(Kind::View, true)),
         ("DROP CONNECTOR IF EXISTS q1;", drop(Kind::Connector, true)),
         ("DROP QUERY \"q1\";", drop(Kind::Query, false)),
-        ("TERMINATE QUERY q1;", Statement::Terminate(name())),
-        ("PAUSE QUERY q1;", Statement::Pause(Kind::Query, name())),
-        ("RESUME CONNECTOR q1;", Statement::Resume(Kind::Connector, name())),
-        ("EXPLAIN SELECT a FROM s;", Statement::Explain(explained.clone())),
-        ("EXPLAIN CREATE STREAM b AS SELECT a FROM s;", Statement::Explain(explained.clone())),
+        ("TERMINATE QUERY q1;", Action::Terminate(name())),
+        ("PAUSE QUERY q1;", Action::Pause(Kind::Query, name())),
+        ("RESUME CONNECTOR q1;", Action::Resume(Kind::Connector, name())),
+        ("EXPLAIN SELECT a FROM s;", Action::Explain(explained.clone())),
+        ("EXPLAIN CREATE STREAM b AS SELECT a FROM s;", Action::Explain(explained.clone())),
         (
             "INSERT INTO q1 SELECT a FROM s;",
-            Statement::InsertSelect { stream: name(), query: explained, options: Options::default() },
+            Action::CreateQuery(QueryCreation::new(
+                QueryTarget::Stream,
+                name(),
+                explained,
+                Options::default(),
+            )),
         ),
     ] {
         assert_eq!(read(text), expected, "{text}");
@@ -173,13 +191,14 @@ fn standard_statements_are_read() {
             "CREATE STREAM s WITH (DURATION = INTERVAL 36 HOUR);",
         ),
     ] {
-        assert_eq!(parse(text), Command::Statement(read(same)), "{text}");
+        assert_eq!(parse(text), read(same), "{text}");
     }
-    assert_eq!(parse("CREATE STREAM IF NOT EXISTS s"), Command::IfNotExists(read("CREATE STREAM s;")));
-    assert_eq!(parse("DESCRIBE view"), Command::Describe(None, "view".into()));
-    assert_eq!(parse("DESC VIEW v"), Command::Describe(Some(Kind::View), "v".into()));
-    assert_eq!(parse("SHOW FUNCTIONS"), Command::ShowFunctions);
-    let Command::InsertRows { records, .. } = parse("INSERT INTO s (@key, a) VALUES ('k', 1), ('l', 1 + 1)")
+    let creation = StreamCreation { name: "s".into(), if_not_exists: true, ..StreamCreation::default() };
+    assert_eq!(parse("CREATE STREAM IF NOT EXISTS s"), Action::CreateStream(creation));
+    assert_eq!(parse("DESCRIBE view"), Action::Describe(None, "view".into()));
+    assert_eq!(parse("DESC VIEW v"), Action::Describe(Some(Kind::View), "v".into()));
+    assert_eq!(parse("SHOW FUNCTIONS"), Action::ShowFunctions);
+    let Action::Insert { records, .. } = parse("INSERT INTO s (@key, a) VALUES ('k', 1), ('l', 1 + 1)")
     else {
         panic!("there are two rows")
     };
@@ -196,7 +215,12 @@ fn the_limits_of_a_stream_are_changed() {
         ("RETENTION_BYTES = 5000000000", None, Some(5_000_000_000)),
         ("RETENTION_BYTES = UNLIMITED", None, Some(0)),
     ] {
-        let expected = Command::AlterStream { name: "s".into(), duration_secs, retention_bytes };
+        let expected = Action::AlterStream(AlterStreamRequest {
+            stream_name: "s".into(),
+            backlog_duration_secs: duration_secs,
+            retention_bytes,
+            idempotency_window_secs: None,
+        });
         assert_eq!(parse(options).unwrap(), expected, "{options}");
     }
     for (options, reason) in [
@@ -248,12 +272,13 @@ fn a_new_stream_without_a_query_can_have_a_size_limit() {
     let options = Options { shards: Some(2), ..Options::default() };
     assert_eq!(
         parse("CREATE STREAM IF NOT EXISTS s WITH (retention_bytes = '2KiB', SHARDS = 2)").unwrap(),
-        Command::CreateLimitedStream {
+        Action::CreateStream(StreamCreation {
             name: "s".into(),
             options,
-            retention_bytes: 2048,
-            if_not_exists: true
-        }
+            retention_bytes: Some(2048),
+            if_not_exists: true,
+            ..StreamCreation::default()
+        })
     );
     for (text, reason) in [
         ("CREATE STREAM s WITH (RETENTION_BYTES = 0)", "must be a positive integer"),

@@ -4,8 +4,10 @@ use super::FieldWatch;
 use crate::binding::Purpose;
 use crate::execution::strict::StopAtFailure;
 use bytes::Bytes;
-use hstream_query::engine::{Context, Operator, Query, RowSet, Rows, ShardProgress, SqlError, Step};
-use hstream_query::internal::{Holdup, IndexKey, RowSnapshot, TableOperator, Watcher};
+use hstream_query::engine::{
+    Context, Holdup, IndexKey, Operator, Query, RowSet, RowSnapshot, Rows, ShardProgress, SqlError, Step,
+    TableOperator, Watcher,
+};
 use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 use std::time::Duration;

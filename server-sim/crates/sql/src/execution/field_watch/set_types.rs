@@ -3,7 +3,7 @@
 use super::needs::Need;
 use crate::values::declared::ColumnType;
 use crate::values::{Type, Value};
-use hstream_query::internal::{Schema, Warning};
+use hstream_query::engine::{Schema, Warning};
 
 /// The values that are examined for a field that is NULL.
 const MAX_VALUES: u32 = 1024;

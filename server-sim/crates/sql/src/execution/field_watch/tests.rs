@@ -4,8 +4,7 @@ use crate::Sql;
 use crate::testing::{RAW, batch, object, operator, parsed, record};
 use bytes::Bytes;
 use hstream_query::Engine as _;
-use hstream_query::engine::{Command, Context, Dialect, Operator, Rows, Statement};
-use hstream_query::internal::{CatalogCommand, Coverage, Warning};
+use hstream_query::engine::{Action, Context, Coverage, Dialect, Operator, Rows, StreamCreation, Warning};
 
 /// The records of the streams. Every other one is JSON text.
 fn records(stream: &str) -> Vec<Bytes> {
@@ -40,7 +39,7 @@ fn warnings(text: &str) -> Vec<String> {
 /// Returns a context in which a stream has these columns.
 fn declaring(stream: &str, columns: &str) -> Context {
     let mut context = Context::new(Dialect::STANDARD);
-    let Ok(Command::Catalog(CatalogCommand::CreateStream { schema: Some(schema), .. })) =
+    let Ok(Action::CreateStream(StreamCreation { schema: Some(schema), .. })) =
         Sql.parse(&format!("CREATE STREAM {stream} ({columns})"), &context)
     else {
         panic!("{columns}")
@@ -50,9 +49,7 @@ fn declaring(stream: &str, columns: &str) -> Context {
 }
 
 fn warnings_in(text: &str, context: &Context) -> Vec<String> {
-    let Ok(Command::Statement(Statement::Select { query: select, .. })) = Sql.parse(text, context) else {
-        panic!("{text}")
-    };
+    let Ok(Action::Select { query: select, .. }) = Sql.parse(text, context) else { panic!("{text}") };
     let mut query = Sql.plan_finite(&select, context, 64 << 20).unwrap();
     for (source, name) in select.sources.iter().enumerate() {
         for records in records(name).chunks(100) {
@@ -231,7 +228,7 @@ fn a_continuous_query_warns_until_a_record_has_the_field_also_across_a_restart()
 #[test]
 fn a_finite_select_warns_where_it_differs_from_postgresql() {
     assert_eq!(warnings("SELECT COUNT(*) FROM t GROUP BY v / 10 * 10").len(), 1);
-    let Statement::Select { query, .. } = parsed("SELECT CAST(2.7 AS INTEGER)").unwrap() else { panic!() };
+    let Action::Select { query, .. } = parsed("SELECT CAST(2.7 AS INTEGER)").unwrap() else { panic!() };
     let rows = Sql.evaluate(&query, &Context::new(Dialect::STANDARD)).unwrap();
     assert_eq!(
         rows.warnings().into_iter().map(|one| one.reason).collect::<Vec<_>>(),

@@ -2,7 +2,7 @@
 
 use super::needs::Need;
 use crate::values::{Type, Value};
-use hstream_query::internal::Warning;
+use hstream_query::engine::Warning;
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 

@@ -3,9 +3,8 @@
 use super::queue::RowQueue;
 use crate::execution::view_read::memory_error;
 use bytes::Bytes;
-use hstream_query::engine::{FiniteQuery, RowSet, SqlError};
-use hstream_query::internal::state_of;
-use hstream_query::internal::{Cause, scaled};
+use hstream_query::engine::{Cause, FiniteQuery, RowSet, SqlError, state_of};
+use hstream_query::scaled;
 use hstreamdb_proto::sql_error::Fault;
 
 /// Bounds the work, which the caller cannot cancel. A join of a few short lists can have billions of rows.

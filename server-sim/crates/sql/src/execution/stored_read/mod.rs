@@ -25,8 +25,10 @@ use crate::values::record;
 use backlog::Backlog;
 use bytes::{Buf as _, Bytes};
 use header::Header;
-use hstream_query::engine::{Context, FiniteQuery, Query, Rows, ScanRange, SqlError};
-use hstream_query::internal::{Holder, StateMemory, ViewFetch, ViewInput, Warning, Watcher as _};
+use hstream_query::engine::{
+    Context, FiniteQuery, Query, Rows, ScanRange, SqlError, ViewFetch, ViewInput, Warning, Watcher as _,
+};
+use hstream_query::{Holder, StateMemory};
 use queue::RowQueue;
 use range::Candidates;
 use std::collections::{HashSet, VecDeque};

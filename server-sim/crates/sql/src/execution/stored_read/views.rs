@@ -12,8 +12,7 @@ use crate::operators::current_rows::CurrentRows;
 use crate::planning::{SourceFilter, ViewUse};
 use crate::values::Types;
 use crate::values::record::Column;
-use hstream_query::engine::{Context, Query, Source, SqlError};
-use hstream_query::internal::{Schema, ViewFetch, ViewInput};
+use hstream_query::engine::{Context, Query, Schema, Source, SqlError, ViewFetch, ViewInput};
 use std::any::Any;
 use std::sync::Arc;
 

@@ -5,8 +5,7 @@ use crate::expressions::functions::{jsonb, strict::PRINTED};
 use crate::logical::table::TablePlan;
 use crate::values::Value;
 use crate::values::declared::{DeclaredColumn, Scalar};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{Cause, ChangeError};
+use hstream_query::engine::{Cause, ChangeError, SqlError};
 use hstreamdb_proto::sql_error::Violation;
 
 /// The detail of a row cuts each value here, as in PostgreSQL.

@@ -6,8 +6,8 @@ use crate::operators::results::unreadable_state;
 use crate::state::ordered_key;
 use crate::values::change::{fields_of, is_truncation};
 use crate::values::record;
+use hstream_query::RowChange;
 use hstream_query::engine::{Output, SqlError};
-use hstream_query::internal::RowChange;
 
 /// Returns the record that a released `INSERT` or `DELETE` has for this change.
 ///

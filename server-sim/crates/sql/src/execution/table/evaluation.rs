@@ -12,8 +12,7 @@ use crate::operators::current_rows::CurrentRows;
 use crate::state::ordered_key;
 use crate::state::row_store::{RowStore, StoredRow};
 use crate::values::{Type, Value};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{Cause, ChangeError};
+use hstream_query::engine::{Cause, ChangeError, SqlError};
 use hstreamdb_proto::sql_error::Fault;
 use smallvec::SmallVec;
 

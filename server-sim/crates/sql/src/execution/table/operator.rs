@@ -11,12 +11,11 @@ use crate::operators::materialize::{SourceCheck, Table, TableRows};
 use crate::operators::node::{Node as _, Outcome};
 use crate::operators::pipeline::add_prefix;
 use crate::state::row_store::RowStore;
-use hstream_query::engine::{Context, Operator, Output, Query, RowSet, Rows, SqlError, Step};
-use hstream_query::internal::{
-    Applied, Cause, ChangeError, Effects, Execution, IndexKey, RowChange, RowSnapshot, TableOperator,
-    TableStatement,
+use hstream_query::engine::{
+    Applied, Cause, ChangeError, Context, Effects, Execution, IndexKey, Operator, Output, Query, RowSet,
+    RowSnapshot, Rows, SqlError, Step, TableOperator, TableStatement,
 };
-use hstream_query::{PARTS, part_of, state_prefix};
+use hstream_query::{PARTS, RowChange, part_of, state_prefix};
 use std::any::Any;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

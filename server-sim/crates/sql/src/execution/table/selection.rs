@@ -11,9 +11,9 @@ use crate::operators::current_rows::CurrentRows;
 use crate::values::change::{fields_of, find};
 use crate::values::{Value, record};
 use bytes::Bytes;
-use hstream_query::engine::{Command, FiniteQuery, Rows, SqlError};
-use hstream_query::internal::state_of;
-use hstream_query::internal::{Cause, ChangeError, StatementRead, ViewFetch, ViewInput};
+use hstream_query::engine::{
+    Action, Cause, ChangeError, FiniteQuery, Rows, SqlError, StatementRead, ViewFetch, ViewInput, state_of,
+};
 use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 
@@ -28,17 +28,17 @@ type EachResult<'e> = dyn FnMut(&[Value<'_>]) -> Result<(), ChangeError> + 'e;
 ///
 /// # Errors
 /// Its `SELECT` cannot be planned.
-pub(crate) fn with_reads(mut command: Command) -> Result<Command, SqlError> {
-    if let Command::ChangeTable(statement) = &mut command
+pub(crate) fn with_reads(mut action: Action) -> Result<Action, SqlError> {
+    if let Action::ChangeTable(statement) = &mut action
         && let Some(selection) = statement.bound.downcast_ref().and_then(ChangePlan::selection)
     {
         statement.reads = reads(selection)?;
-    } else if let Command::AppendSelected(statement) = &mut command
+    } else if let Action::AppendSelected(statement) = &mut action
         && let Some(StreamInsert { selection, .. }) = statement.bound.downcast_ref()
     {
         statement.reads = reads(selection)?;
     }
-    Ok(command)
+    Ok(action)
 }
 
 fn reads(Selection { query, context, target, .. }: &Selection) -> Result<Vec<StatementRead>, SqlError> {

@@ -4,8 +4,7 @@ use super::selection::decoded;
 use crate::logical::assignment::assign;
 use crate::logical::table_change::StreamInsert;
 use crate::values::{Value, record, struct_codec};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{Cause, TableStatement};
+use hstream_query::engine::{Cause, SqlError, TableStatement};
 use hstreamdb_proto::sql_error::Fault;
 
 /// Writes the fields of the record for one result, and returns its key.

@@ -3,8 +3,7 @@
 use crate::Sql;
 use crate::testing::{batch, field_values, object};
 use hstream_query::Engine as _;
-use hstream_query::engine::{self, Command, Context, Dialect, Operator, Query, Statement};
-use hstream_query::internal::ViewInput;
+use hstream_query::engine::{self, Action, Context, Dialect, Operator, Query, QueryCreation, ViewInput};
 use std::cell::Cell;
 use std::sync::Arc;
 
@@ -20,9 +19,7 @@ pub(crate) fn count_visit() {
 
 fn query(text: &str, context: &Context) -> Query {
     match Sql.parse(text, context) {
-        Ok(Command::Statement(Statement::Select { query, .. } | Statement::CreateView { query, .. })) => {
-            query
-        }
+        Ok(Action::Select { query, .. } | Action::CreateQuery(QueryCreation { query, .. })) => query,
         other => panic!("{text}: {other:?}"),
     }
 }

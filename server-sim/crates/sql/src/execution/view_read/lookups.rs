@@ -7,8 +7,7 @@ use crate::operators::view_rows::{Key, Source};
 use crate::values::declared::ColumnType;
 use crate::values::{Types, Value};
 use hashbrown::HashSet;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Schema;
+use hstream_query::engine::{Schema, SqlError};
 use std::ops::ControlFlow;
 
 /// The distinct keys that the rows of a result can have.

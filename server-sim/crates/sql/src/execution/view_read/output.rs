@@ -8,8 +8,7 @@ use crate::operators::sort::Sorter;
 use crate::state::key_set::KeySet;
 use crate::state::state_codec;
 use crate::values::Value;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 use smallvec::SmallVec;
 use std::ops::ControlFlow;
 

@@ -9,8 +9,7 @@ use crate::expressions::sort_key::SortKey;
 use crate::operators::current_rows::{CurrentRows, Cursor, Layout};
 use crate::values::Value;
 use bytes::Bytes;
-use hstream_query::engine::{RowSet, SqlError};
-use hstream_query::internal::{RowSnapshot, Schema};
+use hstream_query::engine::{RowSet, RowSnapshot, Schema, SqlError};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 

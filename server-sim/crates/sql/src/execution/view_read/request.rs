@@ -9,8 +9,7 @@ use crate::syntax::suggest::nearest;
 use crate::values::Value;
 use crate::values::record::Column;
 use chrono::{DateTime, Utc};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 use hstreamdb_proto::sql_error::SqlState;
 use std::time::SystemTime;
 

@@ -4,8 +4,7 @@ use crate::operators::current_rows::CurrentRows;
 use crate::operators::materialize::write_former_fields;
 use crate::state::key_range::KeyRange;
 use bytes::Bytes;
-use hstream_query::engine::{Context, Query, RowSet, SqlError};
-use hstream_query::internal::{KeyedRow, RowSnapshot, Warning};
+use hstream_query::engine::{Context, KeyedRow, Query, RowSet, RowSnapshot, SqlError, Warning};
 use std::collections::BTreeMap;
 
 impl RowSnapshot for CurrentRows {

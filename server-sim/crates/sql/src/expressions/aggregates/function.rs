@@ -21,7 +21,7 @@ use super::reversible_sum::ReversibleSum;
 use crate::expressions::sort_key::Direction;
 use crate::state::state_codec;
 use crate::values::{Value, quoted};
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 
 /// An aggregate function with its constant arguments and modifiers.
 #[derive(Debug, Clone, PartialEq)]

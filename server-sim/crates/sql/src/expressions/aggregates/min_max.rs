@@ -5,7 +5,7 @@ use super::exact_codec;
 use super::ranking::{compare, displaces, ranked};
 use crate::state::state_codec;
 use crate::values::Value;
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 
 fn write_value(out: &mut Vec<u8>, value: &Value<'_>, format: StateFormat) {
     if format.has_exact_numbers() {

@@ -7,7 +7,7 @@ use crate::expressions::functions::number;
 use crate::state::state_codec::{signed, write_signed};
 use crate::values::Value;
 use crate::values::number::finite;
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 use hstreamdb_proto::sql_error::SqlState;
 
 /// `COUNT`

@@ -1,6 +1,6 @@
 //! The names and documentation of the aggregate functions.
 
-use hstream_query::internal::Release;
+use hstream_query::engine::Release;
 
 /// The documentation of one aggregate. The example reads one group in which `x` is 1, 4, 4, null, 2 and `t` is 1 to 5.
 #[derive(Debug, Clone, Copy)]

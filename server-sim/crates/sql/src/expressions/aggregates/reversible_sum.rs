@@ -12,7 +12,7 @@ use crate::state::state_codec::{signed, write_signed};
 use crate::values::Value;
 use crate::values::decimal::{Decimal, Unrounded};
 use ethnum::I256;
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 
 #[derive(Debug)]

@@ -10,7 +10,7 @@ use crate::values::interval::Interval;
 use crate::values::time::{self, Zone};
 use calendar::Unit;
 use chrono::DateTime;
-use hstream_query::internal::Rules;
+use hstream_query::engine::Rules;
 use hstreamdb_proto::sql_error::Fault;
 
 /// Maximum number of windows per record: one day in steps of a minute. Each window has its own groups.

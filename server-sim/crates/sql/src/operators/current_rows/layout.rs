@@ -5,8 +5,7 @@ use crate::state::packed_row::Field;
 use crate::state::row_store::StoredRow;
 use crate::values::Value;
 use hashbrown::HashMap;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 
 /// The position of each wanted field.
 #[derive(Debug)]

@@ -12,8 +12,7 @@ use crate::logical::table::TablePlan;
 use crate::operators::view_rows::{Key, RowVisitor, Source};
 use crate::state::row_store::RowStore;
 use crate::values::{Types, Value};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{Lineage, Warning};
+use hstream_query::engine::{Lineage, SqlError, Warning};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

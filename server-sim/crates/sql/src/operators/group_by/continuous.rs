@@ -14,8 +14,7 @@ use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
 use crate::operators::view_rows::Source;
 use crate::state::changes::Changes;
 use crate::state::watermark::Watermark;
-use hstream_query::engine::{Operator, Rows, ShardProgress, SqlError};
-use hstream_query::internal::IndexKey;
+use hstream_query::engine::{IndexKey, Operator, Rows, ShardProgress, SqlError};
 use hstream_query::part_of;
 
 /// Runs [`GroupBy`] with a flow as its output.

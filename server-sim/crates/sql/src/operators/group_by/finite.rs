@@ -11,7 +11,7 @@ use crate::logical::select::Select;
 use crate::operators::flow::{END, Input};
 use crate::operators::node::{MAX_OUTPUT_BYTES, Node, Outcome};
 use hstream_query::engine::SqlError;
-use hstream_query::internal::scaled;
+use hstream_query::scaled;
 
 /// A step aims to keep its new groups below this size, because the pipeline checks memory between steps.
 const MAX_NEW_GROUP_BYTES: usize = 32 << 20;

@@ -7,8 +7,7 @@ use crate::logical::operator_plans::Role;
 use crate::operators::flow::{self, END, Input, Origin};
 use crate::operators::node::Outcome;
 use crate::operators::results::{Refusal, Results};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 use hstreamdb_proto::sql_error::Fault;
 
 /// The kind of flow that a grouped operator emits.

@@ -10,7 +10,7 @@ use crate::state::growth::reserve_gradually;
 use crate::state::index::{BUILD_BYTES, BUILD_ROW_BYTES, Index, write_entry};
 use crate::state::state_codec::{sized, write_sized};
 use crate::values::Value;
-use hstream_query::internal::IndexKey;
+use hstream_query::engine::IndexKey;
 use smallvec::SmallVec;
 use std::collections::{BTreeMap, BTreeSet};
 

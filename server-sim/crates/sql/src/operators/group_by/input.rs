@@ -14,7 +14,7 @@ use crate::state::watermark::Watermark;
 use crate::values::record::{RecordPosition, Records};
 use hashbrown::{DefaultHashBuilder, HashSet};
 use hstream_query::engine::{self, SqlError};
-use hstream_query::internal::in_parallel;
+use hstream_query::in_parallel;
 
 /// Only one thread at a time changes the table, so further threads would mostly wait.
 const MAX_THREADS: usize = 4;

@@ -36,9 +36,10 @@ use bytes::Bytes;
 use clock::Clock;
 use closed_windows::ClosedWindows;
 use eviction::Retention;
-use hstream_query::engine::{self, Context, Operator, Query, RowSet, ShardProgress, SqlError, Step};
-use hstream_query::internal::{Cause, IndexKey, StateLimit, scaled};
-use hstream_query::{part_of, split_state_prefix};
+use hstream_query::engine::{
+    self, Cause, Context, IndexKey, Operator, Query, RowSet, ShardProgress, SqlError, Step,
+};
+use hstream_query::{StateLimit, part_of, scaled, split_state_prefix};
 use identity::IdentityOf;
 use indexes::ViewGroups;
 use input::{Input, Target};
@@ -104,7 +105,7 @@ pub(crate) struct GroupBy {
     retention: Option<Retention>,
     /// Whether pages were restored. A stored group may then refer to them.
     has_pages: bool,
-    /// See [`Rules::large_steps`](hstream_query::internal::Rules::large_steps).
+    /// See [`Rules::large_steps`](hstream_query::engine::Rules::large_steps).
     prefers_large_steps: bool,
     needs_time_order: bool,
     /// See [`Operator::due_ms`].
@@ -409,7 +410,7 @@ impl Operator for GroupBy {
         self.clock.watermark().into_iter().for_each(|watermark| watermark.observe(shards));
     }
 
-    fn holdup(&mut self) -> Option<hstream_query::internal::Holdup> {
+    fn holdup(&mut self) -> Option<hstream_query::engine::Holdup> {
         self.clock.watermark()?.holdup(false)
     }
 

@@ -9,8 +9,7 @@ use crate::operators::select_list::{SelectList, Source};
 use crate::values::Value;
 use crate::values::record;
 use chrono::DateTime;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 use hstreamdb_proto::sql_error::Fault;
 
 /// The columns of a group: the `GROUP BY` values, the window bounds if any, and the aggregates.

@@ -5,7 +5,7 @@ use crate::operators::results::Refusal;
 use crate::state::state_codec;
 use crate::values::Value;
 use hashbrown::DefaultHashBuilder;
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 use std::hash::BuildHasher as _;
 
 /// Maximum size of the encoded `GROUP BY` values.

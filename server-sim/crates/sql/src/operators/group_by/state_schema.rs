@@ -19,7 +19,7 @@ use crate::logical::select::Grouping;
 use crate::state::changes::Changes;
 use crate::state::state_codec::{signed, sized, text, write_sized};
 use crate::values::struct_codec::{self, varint, write_varint};
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 
 /// First bytes of keys.
 pub(super) const SCHEMA: u8 = 0;

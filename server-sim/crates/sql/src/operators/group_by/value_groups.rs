@@ -12,7 +12,7 @@ use crate::state::state_codec::{self, sized, write_sized};
 use crate::values::Value;
 use crate::values::struct_codec::{varint, write_varint};
 use hashbrown::DefaultHashBuilder;
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 use smallvec::SmallVec;
 use std::ops::ControlFlow;
 

@@ -18,8 +18,7 @@ use crate::state::changes::Changes;
 use crate::state::state_codec::{sized, write_sized};
 use crate::values::struct_codec::{varint, write_varint};
 use hashbrown::{DefaultHashBuilder, HashTable};
-use hstream_query::internal::StateLimit;
-use hstream_query::part_of;
+use hstream_query::{StateLimit, part_of};
 use std::collections::BTreeSet;
 use std::hash::BuildHasher as _;
 

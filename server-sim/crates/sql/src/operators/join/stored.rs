@@ -8,8 +8,7 @@
 //! | [`TABLE_ROW`], side, id | A row of an updating side. `paged_table` has other entries here. |
 
 use crate::state::changes::Changes;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 use hstream_query::part_of;
 
 const VERSION: u8 = 1;

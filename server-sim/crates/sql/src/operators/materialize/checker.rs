@@ -5,8 +5,7 @@ use crate::logical::table::TablePlan;
 use crate::values::change::{Action, Change, is_truncation};
 use crate::values::record::Records;
 use bytes::Bytes;
-use hstream_query::engine::Rows;
-use hstream_query::internal::Conformer;
+use hstream_query::engine::{Conformer, Rows};
 use hstreamdb_proto::sql_error::Fault;
 
 pub(crate) fn change_checker(table: TablePlan) -> Conformer {

@@ -5,8 +5,7 @@ use crate::logical::table::TablePlan;
 use crate::values::change::{Action, Change, field, fields_of, find, is_truncation};
 use crate::values::record::Records;
 use bytes::Bytes;
-use hstream_query::engine::Rows;
-use hstream_query::internal::{ChangeClass, Classifier, ColumnSet};
+use hstream_query::engine::{ChangeClass, Classifier, ColumnSet, Rows};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use crate::values::change::{Action, Change, Fields, fields_of, find, object};
 use crate::values::declared::DeclaredColumn;
 use crate::values::record::{self, WRONG_TYPE};
 use crate::values::{Value, struct_codec};
-use hstream_query::internal::{Schema, SchemaColumn};
+use hstream_query::engine::{Schema, SchemaColumn};
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use std::sync::Arc;
 

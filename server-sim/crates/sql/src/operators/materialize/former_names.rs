@@ -2,7 +2,8 @@
 
 use crate::values::change::{Action, Change, find};
 use crate::values::struct_codec;
-use hstream_query::internal::{ChangeBuffer, Lineage, RowChange};
+use hstream_query::engine::Lineage;
+use hstream_query::{ChangeBuffer, RowChange};
 
 /// Gives the fields of a change their current names.
 pub(super) fn rename_fields<'r>(lineage: &'r Lineage, change: &mut Change<'r>) {

@@ -6,8 +6,7 @@ use crate::logical::table::{TablePlan, partition_key};
 use crate::values::change::{Action, Change, is_truncation};
 use crate::values::record::{Records, write_with_key};
 use bytes::Bytes;
-use hstream_query::engine::{Output, Rows};
-use hstream_query::internal::Partitioner;
+use hstream_query::engine::{Output, Partitioner, Rows};
 use std::sync::Arc;
 
 /// A record that the table will drop keeps its key. `change_column` is that of the query, if the table does not know

@@ -16,9 +16,8 @@ use crate::values::declared::DeclaredColumn;
 use crate::values::{Type, Value, struct_codec};
 use chrono::DateTime;
 use hashbrown::HashSet;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{ChangeBuffer, IndexKey, RowChange, step_limit};
-use hstream_query::part_of;
+use hstream_query::engine::{IndexKey, SqlError};
+use hstream_query::{ChangeBuffer, RowChange, part_of, step_limit};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 

@@ -13,8 +13,7 @@ use crate::operators::view_rows::Source;
 use crate::state::index::Index;
 use crate::values::record::HIDDEN;
 use hashbrown::HashSet;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::IndexKey;
+use hstream_query::engine::{IndexKey, SqlError};
 use std::sync::LazyLock;
 
 /// Maximum number of rows that one step evicts.

@@ -8,7 +8,7 @@ use super::frame::Rows;
 use crate::expressions::aggregates::{Column, Function};
 use crate::logical::operator_plans::Frame;
 use crate::values::Value;
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 use hstreamdb_proto::sql_error::Fault;
 use std::collections::BTreeMap;
 use std::ops::Range;

@@ -1,8 +1,7 @@
 //! Numbered slots for rows or partitions. Each occupied slot is one entry of the stored state.
 
 use crate::state::changes::Changes;
-use hstream_query::internal::StateLimit;
-use hstream_query::part_of;
+use hstream_query::{StateLimit, part_of};
 use std::ops::{Index, IndexMut};
 
 /// A slot takes more than this. A stored number is corrupt if it skips more slots than a query can have.

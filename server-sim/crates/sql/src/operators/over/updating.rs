@@ -16,8 +16,7 @@ use crate::logical::operator_plans::OverPlan;
 use crate::operators::flow::Input;
 use crate::operators::node::{Node, Outcome};
 use hashbrown::HashSet;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 use std::collections::VecDeque;
 
 /// Maximum size of a partition that is evaluated in full after every change.

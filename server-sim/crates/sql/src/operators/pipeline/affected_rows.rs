@@ -1,8 +1,7 @@
 //! Attaches the failures that affect a view to the result of a read, so that both are of the same moment.
 
 use bytes::Bytes;
-use hstream_query::engine::{RowSet, SqlError};
-use hstream_query::internal::{RowSnapshot, Warning};
+use hstream_query::engine::{RowSet, RowSnapshot, SqlError, Warning};
 use hstreamdb_proto::sql_error::Fault;
 use std::sync::Arc;
 
@@ -42,7 +41,7 @@ impl RowSet for AffectedRows {
         self.rows.warnings()
     }
 
-    fn notices(&self) -> &[hstream_query::internal::Notice] {
+    fn notices(&self) -> &[hstream_query::Notice] {
         self.rows.notices()
     }
 

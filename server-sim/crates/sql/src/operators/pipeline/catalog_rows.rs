@@ -4,8 +4,7 @@ use super::values::Values;
 use crate::catalog::{CatalogScan, ONLY_IN_READS};
 use crate::operators::flow::{END, Input};
 use crate::operators::node::{InterimRows, Mode, Node, Outcome};
-use hstream_query::engine::SqlError;
-use hstream_query::internal::{Cause, Session};
+use hstream_query::engine::{Cause, Session, SqlError};
 use std::sync::Arc;
 
 /// It builds the rows in its first step, because planning must not block its thread.

@@ -7,8 +7,10 @@ use crate::operators::results::refused;
 use crate::operators::view_rows::ReadView;
 use crate::state::ordered_key;
 use crate::values::record;
-use hstream_query::engine::{Context, Operator, Output, Query, RowSet, Rows, ShardProgress, SqlError, Step};
-use hstream_query::internal::{Cause, Holdup, IndexKey, StateLimit};
+use hstream_query::StateLimit;
+use hstream_query::engine::{
+    Cause, Context, Holdup, IndexKey, Operator, Output, Query, RowSet, Rows, ShardProgress, SqlError, Step,
+};
 use hstreamdb_proto::sql_error::Fault;
 use std::time::Duration;
 

@@ -14,7 +14,7 @@ use hstream_query::PARTS;
 use hstream_query::engine::{Operator, Output, Rows, SqlError, Step};
 use xxhash_rust::xxh3::xxh3_128;
 
-/// See [`Withdrawal::operator`](hstream_query::internal::Withdrawal::operator).
+/// See [`Withdrawal::operator`](hstream_query::engine::Withdrawal::operator).
 pub(crate) struct CurrentResults {
     pipeline: Pipeline,
     column: String,
@@ -40,7 +40,7 @@ impl CurrentResults {
         CurrentResults { pipeline, column, is_needed, next_part: 0, unwritten: HashMap::new() }
     }
 
-    /// See [`Withdrawal::needed_tables`](hstream_query::internal::Withdrawal::needed_tables).
+    /// See [`Withdrawal::needed_tables`](hstream_query::engine::Withdrawal::needed_tables).
     pub(crate) fn needed_tables(&self) -> Vec<usize> {
         let initial = |(stage, is_needed): (&Stage, &bool)| match stage {
             Stage::Scan(scan) if *is_needed => scan.initial,

@@ -8,8 +8,8 @@ use crate::state::ordered_key;
 use crate::values::{Value, struct_codec};
 use chrono::DateTime;
 use hashbrown::HashMap;
-use hstream_query::engine::{Rows, SqlError};
-use hstream_query::internal::{Cause, RowChange};
+use hstream_query::RowChange;
+use hstream_query::engine::{Cause, Rows, SqlError};
 
 /// The id of a row is its ordered key.
 #[derive(Debug)]

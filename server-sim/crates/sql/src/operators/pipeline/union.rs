@@ -3,8 +3,7 @@
 use crate::operators::flow::{END, Input, Origin};
 use crate::operators::node::{Node, Outcome};
 use crate::values::record;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 use hstream_query::part_of;
 
 /// The state key of [`Union::numbered`].

@@ -2,8 +2,7 @@
 
 use crate::operators::flow::Input;
 use crate::operators::node::{InterimRows, MAX_OUTPUT_BYTES, Node, Outcome};
-use hstream_query::engine::{ShardProgress, SqlError};
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, ShardProgress, SqlError};
 use hstream_query::{PARTS, part_of};
 
 /// The state key of [`ViewCopy::next_part`]. The state of a view has no such key.

@@ -11,8 +11,8 @@ use crate::operators::results::{NO_ROW, Results};
 use crate::operators::scan::Scan;
 use crate::values::record::{HIDDEN, Records};
 use bytes::Bytes;
-use hstream_query::engine::{Operator, Rows, SqlError, Step};
-use hstream_query::internal::{Cause, step_limit};
+use hstream_query::engine::{Cause, Operator, Rows, SqlError, Step};
+use hstream_query::step_limit;
 use shape::{Scratch, Shape};
 use std::sync::LazyLock;
 

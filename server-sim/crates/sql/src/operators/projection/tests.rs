@@ -4,7 +4,7 @@ use crate::Sql;
 use crate::testing::*;
 use bytes::Bytes;
 use hstream_query::Engine;
-use hstream_query::engine::{Command, Context, Dialect, Operator, Statement};
+use hstream_query::engine::{Action, Context, Dialect, Operator};
 use hstreamdb_proto::api::HStreamRecord;
 use proptest::prelude::*;
 use prost::Message as _;
@@ -17,7 +17,7 @@ fn results(text: &str, records: &[Bytes]) -> Vec<String> {
 fn unchecked(text: &str) -> Box<dyn Operator> {
     let context = Context::new(Dialect::FIRST);
     match Sql.parse(&format!("{text};"), &context).unwrap() {
-        Command::Statement(Statement::Select { query, .. }) => Sql.plan(&query, &context).unwrap(),
+        Action::Select { query, .. } => Sql.plan(&query, &context).unwrap(),
         other => panic!("{other:?}"),
     }
 }
@@ -170,7 +170,7 @@ fn oversized_value_becomes_null_and_is_counted() {
 #[test]
 fn an_insert_gives_a_record() {
     let inserted = |text: &str| match parsed(text).unwrap() {
-        Statement::Insert { stream, record } if stream == "s" => record,
+        Action::Insert { stream, mut records } if stream == "s" && records.len() == 1 => records.remove(0),
         other => panic!("{other:?}"),
     };
     assert_eq!(

@@ -14,8 +14,7 @@ use crate::state::state_codec::{text, write_sized};
 use crate::values::record::Records;
 use crate::values::struct_codec::{varint, write_varint};
 use distinct::Distinct;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 use smallvec::SmallVec;
 
 /// Beyond this size, the sorter spends more time to keep fewer surplus rows.

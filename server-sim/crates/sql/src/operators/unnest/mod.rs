@@ -13,8 +13,7 @@ use crate::values::record::{Records, hidden_field};
 use crate::values::struct_codec;
 use expander::{COUNT, Expander, Sink};
 use hashbrown::HashSet;
-use hstream_query::engine::SqlError;
-use hstream_query::internal::Cause;
+use hstream_query::engine::{Cause, SqlError};
 use queue::{Action, ArrayRow, Change, Queue};
 
 /// The name of a hidden field that the results omit. Copying the array to the row of each element takes quadratic time.

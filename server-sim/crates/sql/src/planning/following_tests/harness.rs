@@ -7,9 +7,8 @@ use crate::values::decimal::Decimal;
 use crate::values::interval::Interval;
 use crate::values::{Value, record};
 use bytes::Bytes;
-use hstream_query::engine::{Command, Context, Operator, Query, Rows, Source, Statement};
-use hstream_query::internal::{RowChange, feature};
-use hstream_query::{Engine as _, state_prefix};
+use hstream_query::engine::{Action, Context, Operator, Query, QueryCreation, Rows, Source, feature};
+use hstream_query::{Engine as _, RowChange, state_prefix};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use std::collections::{BTreeMap, BTreeSet};
@@ -97,9 +96,7 @@ impl Tables {
 
 fn parsed(text: &str, context: &Context) -> Query {
     match Sql.parse(text, context) {
-        Ok(Command::Statement(Statement::CreateView { query, .. } | Statement::Select { query, .. })) => {
-            query
-        }
+        Ok(Action::CreateQuery(QueryCreation { query, .. }) | Action::Select { query, .. }) => query,
         other => panic!("{text}: {other:?}"),
     }
 }

@@ -13,4 +13,4 @@ async fn fresh() -> Subject {
     Subject { log: store.log(), clock, _keep: Box::new(store) }
 }
 
-contract!(fresh, with_conditions);
+contract!(fresh);

@@ -115,7 +115,6 @@ impl Streams {
     ///
     /// # Errors
     /// Also fails if the window is out of range, or a node does not support it.
-    #[doc(hidden)]
     pub async fn alter_with_window(
         &self,
         name: &str,
@@ -297,7 +296,6 @@ impl Streams {
     /// # Errors
     /// [`Class::StreamNotFound`], [`Class::InvalidReplicaFactor`] if the store or the named stream cannot have that
     /// count, or any store error. A store error says what was changed.
-    #[doc(hidden)]
     pub async fn lower_replicas(
         &self,
         name: Option<&str>,

@@ -3,12 +3,11 @@
 use super::super::Stream;
 use super::Streams;
 use crate::error::Result;
-use hstream_records::internal::Schema;
+use hstream_records::Schema;
 use std::sync::Arc;
 
 impl Streams {
     /// Returns the declared columns of a live stream from the local mirror.
-    #[doc(hidden)]
     pub fn schema(&self, stream: &Stream) -> Option<Arc<Schema>> {
         let index = self.read();
         index
@@ -22,7 +21,6 @@ impl Streams {
     ///
     /// # Errors
     /// Returns any store error.
-    #[doc(hidden)]
     pub async fn current_schema(&self, name: &str) -> Result<Option<Arc<Schema>>> {
         Ok(self.entry(name).await?.filter(|named| named.stage.is_named()).and_then(|named| named.schema))
     }
@@ -34,7 +32,6 @@ impl Streams {
     /// # Errors
     /// [`Class::StreamNotFound`](crate::error::Class::StreamNotFound), the error of `change`, or any store error. After
     /// a store error, the change may have been applied.
-    #[doc(hidden)]
     pub async fn declare(
         &self,
         name: &str,

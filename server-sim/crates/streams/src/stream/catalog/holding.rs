@@ -10,7 +10,7 @@ use super::super::{Stream, StreamId};
 use super::{NewStream, Streams, not_found, shard_ids};
 use crate::error::{Class, Result, ServerError};
 use futures::future::{BoxFuture, FutureExt as _};
-use hstream_records::internal::Schema;
+use hstream_records::Schema;
 use hstream_store::{Lsn, Measured, ReadLimits, ShardId, concurrently};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Weak};
@@ -38,13 +38,11 @@ fn holders_of(stream: StreamId, mut readers: Vec<ListedReader>) -> Vec<ListedRea
 
 impl Streams {
     /// Registers a type of readers. Call this before the node trims anything.
-    #[doc(hidden)]
     pub fn add_readers(&self, catalog: Weak<dyn ReaderCatalog>) {
         self.readers.add(catalog);
     }
 
     /// Returns the readers of all types that this node knows.
-    #[doc(hidden)]
     pub fn readers(&self) -> Vec<Reader> {
         self.readers.known().into_iter().map(|listed| listed.reader).collect()
     }
@@ -57,7 +55,6 @@ impl Streams {
     ///
     /// # Errors
     /// Those of [`Streams::create`].
-    #[doc(hidden)]
     pub async fn create_held(
         &self,
         new: NewStream,
@@ -80,7 +77,6 @@ impl Streams {
     ///
     /// # Errors
     /// Returns any store error.
-    #[doc(hidden)]
     pub async fn prepare_hold(&self, stream: StreamId) -> Result<Option<String>> {
         let Some(stream) = self.by_id(stream) else { return Ok(None) };
         if self.held(&stream).is_none() {
@@ -96,7 +92,6 @@ impl Streams {
     ///
     /// # Errors
     /// Returns any store error.
-    #[doc(hidden)]
     pub async fn prepare_holds(&self) -> Result<()> {
         let ids: BTreeSet<StreamId> =
             self.readers.known().into_iter().flat_map(|listed| listed.reader.held).collect();
@@ -178,7 +173,6 @@ impl Streams {
     ///
     /// # Errors
     /// Returns any store error.
-    #[doc(hidden)]
     pub async fn holds(&self, stream: &Stream) -> Result<StreamHolds> {
         self.holds_among(stream, self.readers.known()).await
     }
@@ -187,7 +181,6 @@ impl Streams {
     ///
     /// # Errors
     /// Returns any store error.
-    #[doc(hidden)]
     pub async fn unread_records(&self, stream: &Stream) -> Result<StreamHolds> {
         let mut readers = self.readers.known();
         for ListedReader { reader, .. } in &mut readers {
@@ -197,7 +190,6 @@ impl Streams {
     }
 
     /// Returns an unstarted [`Streams::holds`] for each stream that has holders. It lists the readers only once.
-    #[doc(hidden)]
     pub fn holds_by_stream(&self) -> HashMap<StreamId, BoxFuture<'_, Result<StreamHolds>>> {
         let holds = self.held_streams().map(|(stream, readers)| {
             (stream.id, async move { self.holds_among(&stream, readers).await }.boxed())
@@ -206,7 +198,6 @@ impl Streams {
     }
 
     /// Like [`Streams::holds_by_stream`], for [`Streams::held_totals`].
-    #[doc(hidden)]
     pub fn held_totals_by_stream(&self) -> HashMap<StreamId, BoxFuture<'_, Result<StreamHolds>>> {
         let totals = self.held_streams().map(|(stream, readers)| {
             (
@@ -240,7 +231,6 @@ impl Streams {
     ///
     /// # Errors
     /// Returns any store error.
-    #[doc(hidden)]
     pub async fn held_totals(&self, stream: &Stream) -> Result<StreamHolds> {
         self.totals(stream, &Self::known_holds(stream, self.readers.known()).await).await
     }

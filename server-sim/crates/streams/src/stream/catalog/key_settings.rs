@@ -20,7 +20,6 @@ fn max_window_secs(backlog_secs: u32) -> u32 {
 
 impl Stream {
     /// Returns the name that the stream's key log has, whenever it has one.
-    #[doc(hidden)]
     pub fn key_log_name(&self) -> String {
         format!("{KEY_LOG_PREFIX}{}", self.id)
     }
@@ -28,7 +27,6 @@ impl Stream {
 
 impl Streams {
     /// Sets the size limit of a batch with its annotations. Only the first call has an effect.
-    #[doc(hidden)]
     pub fn set_max_batch_bytes(&self, bytes: usize) {
         let _ = self.max_batch_bytes.set(bytes);
     }
@@ -50,7 +48,6 @@ impl Streams {
     ///
     /// # Errors
     /// The window is out of range.
-    #[doc(hidden)]
     pub fn check_window(&self, window_secs: Option<u32>, backlog_secs: u32) -> Result<()> {
         let Some(secs) = window_secs else { return Ok(()) };
         let max = max_window_secs(backlog_secs);
@@ -70,14 +67,12 @@ impl Streams {
     }
 
     /// Returns the time for which a stream remembers an idempotency key.
-    #[doc(hidden)]
     pub fn idempotency_window_secs(&self, stream: &Stream) -> u32 {
         let chosen = self.settings_of(stream).idempotency_window_secs;
         chosen.unwrap_or(DEFAULT_WINDOW_SECS).min(max_window_secs(stream.backlog_secs))
     }
 
     /// Like [`Streams::idempotency_window_secs`], unless the stream has the default.
-    #[doc(hidden)]
     pub fn chosen_window_secs(&self, stream: &Stream) -> Option<u32> {
         self.settings_of(stream).idempotency_window_secs.map(|_| self.idempotency_window_secs(stream))
     }

@@ -46,7 +46,7 @@ use crate::error::{Class, Result, ServerError};
 use crate::idempotency::KeyRegistry;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
-use hstream_records::internal::Schema;
+use hstream_records::Schema;
 use hstream_store::{
     Expect, FIRST_LSN, Guard, LogStore, MetaMirror, MetaStore, MirrorGuard, ShardId, ShardSpec, StoreError,
     concurrently, now_ms,
@@ -241,7 +241,6 @@ impl Streams {
     }
 
     /// Returns the log without the layer that counts appends, and that rejects those to hidden shards.
-    #[doc(hidden)]
     pub fn uncounted_log(&self) -> &dyn LogStore {
         &*self.log
     }
@@ -273,24 +272,12 @@ impl Streams {
         self.index.change(|index| index.on_removal(Box::new(when_gone)));
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `on_removal`")]
-    pub fn when_gone(&self, when_gone: impl Fn(StreamId) + Send + Sync + 'static) {
-        self.on_removal(when_gone)
-    }
-
     /// Waits until the mirror reflects all writes completed before this call.
     ///
     /// # Errors
     /// Returns any store error.
     pub async fn catch_up(&self) -> Result<()> {
         self.index.catch_up().await
-    }
-
-    #[doc(hidden)]
-    #[deprecated(note = "renamed to `catch_up`")]
-    pub async fn fresh(&self) -> Result<()> {
-        self.catch_up().await
     }
 
     /// Creates a stream. It is durable on return.
@@ -306,7 +293,6 @@ impl Streams {
     ///
     /// # Errors
     /// Those of [`Streams::create`].
-    #[doc(hidden)]
     pub async fn create_limited(&self, new: NewStream, retention_bytes: u64) -> Result<Arc<Stream>> {
         self.create_declared(new, retention_bytes, None).await
     }
@@ -315,7 +301,6 @@ impl Streams {
     ///
     /// # Errors
     /// Those of [`Streams::create`].
-    #[doc(hidden)]
     pub async fn create_declared(
         &self,
         new: NewStream,
@@ -329,7 +314,6 @@ impl Streams {
     ///
     /// # Errors
     /// Also fails if the window is out of range, or a node does not support it.
-    #[doc(hidden)]
     pub async fn create_with_window(
         &self,
         new: NewStream,

@@ -47,7 +47,6 @@ struct Finding {
 
 impl Streams {
     /// Starts the task that samples the readers. It runs until `stop` is cancelled or the catalog is dropped.
-    #[doc(hidden)]
     pub fn watch_removals(self: &Arc<Self>, stop: CancellationToken) {
         let streams = Arc::downgrade(self);
         let changed = self.reader_changes();
@@ -81,7 +80,6 @@ impl Streams {
     }
 
     /// Returns the log through which one run of a reader must read its streams. Dropping it ends the run.
-    #[doc(hidden)]
     pub async fn count_reads(
         self: &Arc<Self>,
         reader: &Reader,
@@ -101,14 +99,12 @@ impl Streams {
     }
 
     /// Returns the records that a reader has lost since its creation. Its owner takes a sample first.
-    #[doc(hidden)]
     pub async fn removed_unread(&self, reader: &ReaderId) -> RemovedUnread {
         let _ = timeout(SAMPLE_TIMEOUT, self.sample_readers(&|other| other.id == *reader)).await;
         self.known_removed_unread(reader)
     }
 
     /// Like [`Streams::removed_unread`], as of the last sample.
-    #[doc(hidden)]
     pub fn known_removed_unread(&self, reader: &ReaderId) -> RemovedUnread {
         self.tallies.losses(reader).total
     }
@@ -141,7 +137,6 @@ impl Streams {
 
     /// Returns the number of records that were removed unread since this node started, for the readers that it counts
     /// for or has counted a record for.
-    #[doc(hidden)]
     pub fn removed_unread_here(&self) -> Vec<(Reader, u64)> {
         let counted = |ListedReader { reader, .. }| {
             let tally = self.tallies.get(&reader.id)?;
@@ -153,7 +148,6 @@ impl Streams {
 
     /// Returns the time until the oldest unread record of each stream expires, for the readers that this node counts
     /// for.
-    #[doc(hidden)]
     pub async fn unread_expiries(&self) -> Vec<(ReaderId, Arc<Stream>, Duration)> {
         let mut expiries = Vec::new();
         for ListedReader { reader, .. } in self.readers.known() {

@@ -53,7 +53,6 @@ impl Streams {
     ///
     /// # Errors
     /// [`Class::InvalidRequest`] if a record would expire by the time it is due.
-    #[doc(hidden)]
     pub fn check_schedule(&self, stream: &Stream, times: &[i64]) -> Result<u64, ScheduleRefusal> {
         let now_ms = (self.clock)();
         let Stream { name, backlog_secs, .. } = stream;
@@ -78,7 +77,6 @@ impl Streams {
     }
 
     /// Returns a warning if the stream would forget the idempotency key of one of these records before it is due.
-    #[doc(hidden)]
     pub fn key_expiry_warning(&self, stream: &Stream, digests: &[Digest], times: &[i64]) -> Option<String> {
         let now_ms = (self.clock)();
         let keyed = digests.iter().zip(times).filter(|(digest, _)| **digest != NO_KEY);
@@ -102,7 +100,6 @@ impl Streams {
     ///
     /// # Errors
     /// Those of [`Streams::check_schedule`], or any store error.
-    #[doc(hidden)]
     pub async fn accept_schedule(&self, stream: &Stream, times: &[i64]) -> Result<(), ScheduleRefusal> {
         let failed = |error| ScheduleRefusal { error, records: Vec::new() };
         let delay_ms = match self.check_schedule(stream, times) {
@@ -141,7 +138,6 @@ impl Streams {
     ///
     /// # Errors
     /// Any store error.
-    #[doc(hidden)]
     pub async fn waiting_records(&self, shard: ShardId, from: Lsn) -> Result<GetDueTimesResponse> {
         self.log.catch_up(&[shard]).await?;
         let next_batch_id = self.log.tail(shard)?.saturating_add(1);

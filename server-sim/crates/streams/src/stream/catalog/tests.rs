@@ -214,7 +214,7 @@ async fn only_an_extension_needs_permission_and_a_refused_one_changes_nothing() 
 
 #[tokio::test]
 async fn concurrent_changes_of_declared_columns_are_all_kept() {
-    use hstream_records::internal::{SchemaColumn, SchemaKind};
+    use hstream_records::{SchemaColumn, SchemaKind};
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await;
     let nodes = [fixture.streams().await, fixture.streams().await];

@@ -26,7 +26,6 @@ impl Streams {
     /// # Errors
     /// [`Code::FailedPrecondition`] if a reader holds any of the records, in which case nothing was trimmed. After a
     /// store error, some shards may have been trimmed.
-    #[doc(hidden)]
     pub async fn trim(
         &self,
         stream: &Stream,

@@ -14,10 +14,15 @@ use std::sync::{Arc, Weak};
 /// The type of a reader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum ReaderKind {
+    /// A subscription.
     Subscription,
+    /// The query that maintains a table.
     Table,
+    /// The query that maintains a view.
     View,
+    /// A query that writes to a stream.
     Query,
+    /// A sink connector.
     Connector,
 }
 
@@ -43,7 +48,9 @@ impl fmt::Display for ReaderKind {
 /// Identifies a reader.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ReaderId {
+    /// The type of the reader.
     pub kind: ReaderKind,
+    /// The name of the reader.
     pub name: String,
     /// Distinguishes the reader from earlier ones of the same name.
     pub instance: u64,
@@ -58,6 +65,7 @@ impl fmt::Display for ReaderId {
 /// A reader, whether it is running or not.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Reader {
+    /// The identity of the reader.
     pub id: ReaderId,
     /// The streams that it reads.
     pub streams: Vec<StreamId>,
@@ -88,6 +96,7 @@ pub(in crate::stream) fn cursor_at(positions: &Positions, shard: ShardId) -> Rea
 /// The records after a reader's positions that it has not durably processed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Unprocessed {
+    /// The number of these records.
     pub records: u64,
     /// The scheduled record that keeps the most processed ones.
     pub scheduled: Option<ScheduledHold>,

@@ -101,6 +101,7 @@ impl Sample {
 /// The number of records that were removed before a reader had read them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RemovedUnread {
+    /// The records that were counted.
     pub records: u64,
     /// Whether some records were removed while no node could count them.
     pub is_lower_bound: bool,

@@ -13,12 +13,15 @@ const MAX_NAMED_HOLDERS: usize = 8;
 /// A reader that holds a stream, and the records that it has not processed yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Holder {
+    /// The identity of the reader.
     pub reader: ReaderId,
+    /// The number of unprocessed records.
     pub records: u64,
     /// Size of these records, and of the processed ones after the oldest of them.
     pub bytes: u64,
     /// Append time of the oldest held record, in Unix milliseconds.
     pub oldest_ms: Option<u64>,
+    /// The scheduled record that keeps the most processed ones.
     pub scheduled: Option<ScheduledHold>,
 }
 

@@ -44,7 +44,6 @@ impl Subscriptions {
     ///
     /// # Errors
     /// Any store error.
-    #[doc(hidden)]
     pub async fn dead_letter_reasons(&self, definition: &Definition) -> Result<BTreeMap<String, u64>> {
         Ok(self.count_dead_letters(definition).await?.reasons)
     }

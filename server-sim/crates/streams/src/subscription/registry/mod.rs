@@ -9,7 +9,7 @@ use super::dead_letter_target::{self, Makers};
 use super::definition::{ACKNOWLEDGED, CHECKPOINTS, DEFINITIONS, Definition, SNAPSHOTS};
 use super::entries::{Entries, Entry, Phase};
 use super::fetch::{Caller, Fetch};
-use super::live::{COUNTS_DELAYED, LiveContext, LiveSubscription, read_checkpoints};
+use super::live::{LiveContext, LiveSubscription, read_checkpoints};
 use super::queue_settings::{AllQueueSettings, QueueSettings};
 use super::schedule::StoredList;
 use super::serving::{Claiming, NotServed, Serving};
@@ -22,7 +22,7 @@ use crate::stats::SubscriptionStats;
 use crate::stream::{StreamId, Streams};
 use async_trait::async_trait;
 use futures::Stream;
-use hstream_cluster::ownership::{Claim, ClaimError, Keeper, Kind, Ownership};
+use hstream_cluster::ownership::{Claim, ClaimError, Kind, Ownership, ResourceHandler};
 use hstream_store::{LogStore, Lsn, MetaMirror, MetaStore, MirrorGuard, ShardId, background, concurrently};
 use hstreamdb_proto::api::{Consumer, StreamingFetchRequest};
 use parking_lot::RwLock;
@@ -188,7 +188,6 @@ impl Subscriptions {
     ///
     /// # Errors
     /// Returns any store error.
-    #[doc(hidden)]
     pub async fn catch_up(&self) -> Result<()> {
         self.entries.catch_up().await
     }
@@ -231,7 +230,6 @@ impl Subscriptions {
     ///
     /// # Errors
     /// Returns [`Class::SubscriptionNotFound`] or any store error.
-    #[doc(hidden)]
     pub async fn stored_checkpoints(&self, id: &str) -> Result<Vec<(ShardId, Lsn)>> {
         let entry = self.entry(id)?;
         if let Some(checkpoints) = entry.live().and_then(|live| live.checkpoints()) {
@@ -279,20 +277,12 @@ impl Subscriptions {
         }
     }
 
-    /// Makes delayed records count towards `max_unacked_records` in this process. Call this before a node starts.
-    #[doc(hidden)]
-    pub fn count_delayed_records() {
-        COUNTS_DELAYED.store(true, Ordering::Relaxed);
-    }
-
     /// Sets the tokens whose rights dead letters are written with. Call this once, before any consumer attaches.
-    #[doc(hidden)]
     pub fn use_tokens(&self, tokens: Tokens) {
         *self.tokens.write() = tokens;
     }
 
     /// Returns the subscriptions that have this dead-letter stream, in name order.
-    #[doc(hidden)]
     pub fn with_dead_letter_stream(&self, name: &str) -> Vec<Arc<Definition>> {
         let mut definitions = self.with_prefix("");
         definitions.retain(|one| one.policy.dead_letter.as_ref().is_some_and(|stream| stream.name == name));
@@ -303,7 +293,6 @@ impl Subscriptions {
     ///
     /// # Errors
     /// Returns any store error.
-    #[doc(hidden)]
     pub async fn dead_letter_problem(&self, definition: &Definition) -> Result<Option<String>> {
         let Some(chosen) = &definition.policy.dead_letter else { return Ok(None) };
         let makers = Makers::read(definition, &*self.meta).await?;
@@ -443,7 +432,7 @@ impl Subscriptions {
 }
 
 #[async_trait]
-impl Keeper for Subscriptions {
+impl ResourceHandler for Subscriptions {
     fn is_idle(&self, id: &str) -> bool {
         let live = self.entry(id).ok().and_then(|entry| entry.live());
         live.is_none_or(|live| live.consumers().is_empty())

@@ -63,15 +63,6 @@ impl State {
         (records > 0).then_some((id, Room { records, ..room }))
     }
 
-    /// Returns the number of new records that fit into the window.
-    pub(super) fn room_for_new(&self) -> u64 {
-        self.shares.free().saturating_sub(if self.rules.counts_delayed {
-            self.delayed + self.due_retries()
-        } else {
-            0
-        })
-    }
-
     /// Returns the capacity of a consumer, ignoring the window.
     pub(super) fn outbox_room(&self, id: ConsumerId) -> Option<Room> {
         let consumer = self.consumers.get(&id).filter(|consumer| !consumer.suspended)?;

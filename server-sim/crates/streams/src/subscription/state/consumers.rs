@@ -207,7 +207,7 @@ impl State {
             })
         });
         // A window of 1 keeps the order of a shard.
-        if self.rules.max_unacked != 1 && !self.rules.counts_delayed {
+        if self.rules.max_unacked != 1 {
             self.shares.expire(id, self.started_by(id));
         }
         let heard_at = self.leases.get(id).map_or(now, |lease| lease.heard_at);

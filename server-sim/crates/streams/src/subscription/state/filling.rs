@@ -33,7 +33,7 @@ impl State {
 
     fn cannot_fill(&self, id: ConsumerId, consumer: &Attached) -> bool {
         consumer.workload.activity == Activity::Filling
-            && (self.shares.room(id) == 0 || self.room_for_new() == 0)
+            && (self.shares.room(id) == 0 || self.shares.free() == 0)
             && !self.shares.holds_nothing(id)
             // A recall would overtake the queued records.
             && consumer.outbox.records() == 0

@@ -108,8 +108,6 @@ pub(super) struct Rules {
     pub(super) ack_timeout: Duration,
     /// Maximum number of records that consumers hold. 0 delivers nothing.
     pub(super) max_unacked: u64,
-    /// Whether delayed records, and those of expired leases, also keep new ones out of the window.
-    pub(super) counts_delayed: bool,
     /// Whether a departed consumer's records are redelivered immediately.
     pub(super) redeliver_on_disconnect: bool,
     /// Attempts of a record before it goes to the dead-letter stream; 0 is no limit.

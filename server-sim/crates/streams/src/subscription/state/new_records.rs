@@ -88,7 +88,7 @@ impl State {
     /// Like [`State::may_send`], whatever the memory of the windows.
     pub(super) fn receiver_of_new(&self, id: ShardId, now: Instant) -> Option<(ConsumerId, Room)> {
         let (to, room) = self.capacity(id, now).filter(|(to, _)| !self.has_earlier_records(id, *to))?;
-        let room = Some(Room { records: room.records.min(self.room_for_new()), ..room })
+        let room = Some(Room { records: room.records.min(self.shares.free()), ..room })
             .filter(|room| room.records > 0)?;
         let first = self.consumers.get(&to)?.waiting.map(|(first, _)| first);
         first.is_none_or(|first| first == id || !self.waits(first, to, now)).then_some((to, room))
@@ -100,7 +100,7 @@ impl State {
             && self.shards.get(&id).is_some_and(|shard| shard.upcoming().is_some())
             && !self.is_held_up(id, now)
             && self.memory.has_room()
-            && self.room_for_new() > 0
+            && self.shares.free() > 0
     }
 
     /// Returns whether a consumer can accept no records, except from its waiting shard.

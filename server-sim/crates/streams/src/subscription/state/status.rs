@@ -26,7 +26,7 @@ impl State {
             delayed: self.delayed,
             held_back: records_in(Stage::Blocked),
             rejected: records_in(Stage::Rejected),
-            is_window_full: self.room_for_new() == 0 || awaits_room,
+            is_window_full: self.shares.free() == 0 || awaits_room,
             is_memory_full: !self.memory.has_room(),
         }
     }

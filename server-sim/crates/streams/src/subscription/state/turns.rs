@@ -5,7 +5,7 @@
 use super::{Job, State};
 use crate::limits::{Budget, Unsent};
 use futures::future::OptionFuture;
-use hstream_records::internal::{MemoryPool, ReadMemory, read_bytes};
+use hstream_records::{MemoryPool, ReadMemory, read_bytes};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::sync::Notify;

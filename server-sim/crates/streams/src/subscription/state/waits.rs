@@ -48,7 +48,7 @@ impl State {
         if consumer.is_stopping() {
             return (has_due || load != Load::default()).then_some(Cause::Stopping);
         }
-        let refuses_due = has_due && self.room_for_new() > 0 && self.with_room(id).is_none();
+        let refuses_due = has_due && self.shares.free() > 0 && self.with_room(id).is_none();
         (load.sent > 0 || refuses_due).then_some(match consumer.workload.activity {
             _ if consumer.is_resuming => Cause::Handover,
             Activity::Paused => Cause::Paused,

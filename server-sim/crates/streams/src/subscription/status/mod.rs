@@ -140,7 +140,6 @@ impl Subscriptions {
     ///
     /// # Errors
     /// Returns [`Class::SubscriptionNotFound`](crate::error::Class::SubscriptionNotFound) or any store error.
-    #[doc(hidden)]
     pub async fn status(&self, id: &str, request: StatusRequest) -> Result<wire::SubscriptionStatus> {
         let entry = self.find(id).await?;
         let definition = entry.definition();
@@ -224,7 +223,6 @@ impl Subscriptions {
     }
 
     /// Returns the counters of the subscriptions that run on this node, in name order, without I/O.
-    #[doc(hidden)]
     pub fn window_counts(&self) -> Vec<(Arc<Definition>, WindowCounts)> {
         let running = self.entries().into_iter().filter_map(|entry| {
             let live = entry.live().filter(|live| live.owned() && !live.ended())?;

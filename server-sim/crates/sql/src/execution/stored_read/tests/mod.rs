@@ -10,7 +10,7 @@ use crate::Sql;
 use crate::testing::{JSON, RAW, field_values, plain_members, record};
 use bytes::Bytes;
 use hstream_query::Engine as _;
-use hstream_query::engine::{Command, Context, Dialect, FiniteQuery, Query, Rows, SqlError, Statement};
+use hstream_query::engine::{Action, Context, Dialect, FiniteQuery, Query, Rows, SqlError};
 use hstreamdb_proto::structure::parse;
 use prost::Message as _;
 
@@ -34,7 +34,7 @@ fn stream(objects: impl IntoIterator<Item = impl AsRef<str>>) -> Stream {
 
 fn select(text: &str, context: &Context) -> Query {
     match Sql.parse(text, context) {
-        Ok(Command::Statement(Statement::Select { query, .. })) => query,
+        Ok(Action::Select { query, .. }) => query,
         other => panic!("{text}: {other:?}"),
     }
 }

@@ -3,7 +3,7 @@
 use super::{Run, Stream, select};
 use crate::testing::{JSON, batch, object, parsed, plain_members, planned, record};
 use bytes::Bytes;
-use hstream_query::engine::{Context, Dialect, Statement};
+use hstream_query::engine::{Action, Context, Dialect, QueryCreation};
 
 const VIEW: &str =
     "CREATE VIEW v AS SELECT id, LAST(k) AS k, SUM(a) AS a, AVG(b) AS b, LAST(o) AS o FROM s GROUP BY id";
@@ -21,7 +21,7 @@ type Answer = (Vec<Bytes>, Vec<(&'static str, u64)>);
 
 /// Returns the answers of the view read and of the stored read.
 fn answers(text: &str) -> [Answer; 2] {
-    let Statement::CreateView { query, .. } = parsed(VIEW).unwrap() else { panic!("{VIEW}") };
+    let Action::CreateQuery(QueryCreation { query, .. }) = parsed(VIEW).unwrap() else { panic!("{VIEW}") };
     let (mut view, context) = (planned(&query).unwrap(), Context::new(Dialect::STANDARD));
     view.step(&[batch(&ROWS.map(object))], 0).unwrap();
     let read = |text| view.snapshot(&select(text, &context), &context, 1 << 20).unwrap();

@@ -3,7 +3,7 @@
 use super::{Subject, bound, integers, values};
 use crate::expressions::aggregates::REFERENCE;
 use crate::values::{Type, Value};
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 use proptest::prelude::*;
 
 #[test]

@@ -4,7 +4,7 @@ use crate::binding::constant;
 use crate::expressions::aggregates;
 use crate::expressions::functions::{BY_NAME, SECTIONS, infos, json, names_of, release_of};
 use crate::testing::{batch, object, operator, values};
-use hstream_query::internal::Release;
+use hstream_query::engine::Release;
 use std::fmt::Write as _;
 use std::path::Path;
 

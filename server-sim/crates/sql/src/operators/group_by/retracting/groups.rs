@@ -16,7 +16,7 @@ use crate::state::state_codec::{sized, write_sized};
 use crate::values::Value;
 use crate::values::struct_codec::{self, varint, write_varint};
 use hashbrown::DefaultHashBuilder;
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 use hstream_query::part_of;
 use hstreamdb_proto::sql_error::Fault;
 use std::ops::Range;

@@ -22,8 +22,7 @@ use crate::operators::scan::Scan;
 use crate::operators::view_rows::Source;
 use crate::values::record::Records;
 use groups::{Direction, Groups};
-use hstream_query::engine::{self, SqlError};
-use hstream_query::internal::{IndexKey, StateFormat};
+use hstream_query::engine::{self, IndexKey, SqlError, StateFormat};
 
 pub(super) struct RetractingGroups {
     kind: FlowKind,

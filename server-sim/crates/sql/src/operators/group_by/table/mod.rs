@@ -13,7 +13,7 @@ use crate::state::state_codec::{self, write_signed};
 use crate::values::Value;
 use crate::values::declared::ColumnType;
 use hashbrown::{DefaultHashBuilder, HashMap, HashTable};
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 use hstream_query::part_of;
 use hstreamdb_proto::sql_error::Fault;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -4,8 +4,7 @@ use super::simulation::*;
 use crate::expressions::window::{Kind, Shape, Spec, Window};
 use crate::testing;
 use crate::values::interval::Interval;
-use hstream_query::engine::Dialect;
-use hstream_query::internal::Rules;
+use hstream_query::engine::{Dialect, Rules};
 use proptest::prelude::*;
 
 /// The bounds of the windows of one row.

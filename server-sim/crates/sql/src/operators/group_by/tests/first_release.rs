@@ -3,9 +3,8 @@
 use crate::Sql;
 use crate::testing::*;
 use bytes::Bytes;
-use hstream_query::Engine;
-use hstream_query::engine::{Command, Context, Dialect, Operator, Query, Rows, Statement, Step};
-use hstream_query::internal::WithDefaultDialect;
+use hstream_query::engine::{Action, Context, Dialect, Operator, Query, QueryCreation, Rows, Step};
+use hstream_query::{Engine, WithDefaultDialect};
 use std::sync::Arc;
 
 const MINUTE: i64 = 60_000;
@@ -17,9 +16,7 @@ const VIEW: &str = "CREATE VIEW v AS SELECT COUNT(*) AS n FROM TUMBLE(s, at, INT
 
 fn query(text: &str) -> Query {
     match Sql.parse(text, &Context::new(Dialect::FIRST)).unwrap() {
-        Command::Statement(Statement::CreateStreamAs { query, .. } | Statement::CreateView { query, .. }) => {
-            query
-        }
+        Action::CreateQuery(QueryCreation { query, .. }) => query,
         other => panic!("{other:?}"),
     }
 }
@@ -105,7 +102,7 @@ fn the_flag_of_the_node_that_continues_a_stored_query_applies() {
 #[test]
 fn a_view_has_the_default_grace_period_and_keeps_its_groups_when_the_flag_changes() {
     let read = parsed("SELECT n FROM v ORDER BY window_start").unwrap();
-    let Statement::Select { query: read, .. } = read else { panic!("{read:?}") };
+    let Action::Select { query: read, .. } = read else { panic!("{read:?}") };
     for (had_flag, has_flag, expected) in
         [(true, true, " 1 2"), (false, true, " 1 2"), (true, false, " 1 2"), (false, false, " 2 2")]
     {

@@ -10,7 +10,7 @@ mod simulation;
 
 use crate::testing::*;
 use bytes::Bytes;
-use hstream_query::engine::{Operator, ShardProgress, Statement, Step};
+use hstream_query::engine::{Action, Operator, QueryCreation, ShardProgress, Step};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -213,7 +213,9 @@ fn windows_over_a_time_column_use_event_time() {
 
 /// The query of a view.
 fn view(text: &str) -> Box<dyn Operator> {
-    let Statement::CreateView { query, .. } = parsed(&format!("CREATE VIEW v AS {text};")).unwrap() else {
+    let Action::CreateQuery(QueryCreation { query, .. }) =
+        parsed(&format!("CREATE VIEW v AS {text};")).unwrap()
+    else {
         panic!("{text}")
     };
     planned(&query).unwrap()
@@ -221,7 +223,7 @@ fn view(text: &str) -> Box<dyn Operator> {
 
 /// The sorted rows of a view read.
 fn selected(operator: &dyn Operator, text: &str) -> Result<Vec<String>, String> {
-    let Statement::Select { query, emits: false, .. } = parsed(&format!("{text};")).unwrap() else {
+    let Action::Select { query, emits: false, .. } = parsed(&format!("{text};")).unwrap() else {
         panic!("{text}")
     };
     let rows = operator.select(&query).map_err(|error| error.to_string())?;
@@ -345,7 +347,7 @@ fn late_rows_cannot_move_a_session_of_a_view_to_the_start_of_a_closed_one() {
     const START_MS: u64 = 1_700_000_000_000;
     let text = "CREATE VIEW v AS SELECT COUNT(*) AS n FROM SESSION(s, at, INTERVAL 10 SECOND) GROUP BY k \
                 WITH (GRACE = INTERVAL 0 SECOND)";
-    let Ok(Statement::CreateView { query, .. }) = parsed(text) else { panic!("{text}") };
+    let Ok(Action::CreateQuery(QueryCreation { query, .. })) = parsed(text) else { panic!("{text}") };
     let mut view = planned(&query).unwrap();
     view.observe_shards(&[ShardProgress { shard: batch(&[]).shard, has_backlog: false }]);
     let mut reasons = |seconds: &[u64]| {
@@ -356,7 +358,7 @@ fn late_rows_cannot_move_a_session_of_a_view_to_the_start_of_a_closed_one() {
     };
     assert_eq!(reasons(&[0, 25, 25]), [""; 0]);
     assert_eq!(reasons(&[16, 8, 0]), ["late", "late"]);
-    let Ok(Statement::Select { query, .. }) = parsed("SELECT n FROM v ORDER BY n") else { panic!() };
+    let Ok(Action::Select { query, .. }) = parsed("SELECT n FROM v ORDER BY n") else { panic!() };
     let rows = view.select(&query).unwrap();
     assert_eq!(rows.iter().map(|row| field_values(row).trim().to_owned()).collect::<Vec<_>>(), ["1", "3"]);
 }

@@ -10,7 +10,7 @@ use crate::state::state_codec::sized;
 use crate::values::Value;
 use crate::values::struct_codec::varint;
 use hashbrown::DefaultHashBuilder;
-use hstream_query::internal::StateFormat;
+use hstream_query::engine::StateFormat;
 use hstreamdb_proto::sql_error::Fault;
 use smallvec::SmallVec;
 use xxhash_rust::xxh3::xxh3_64;

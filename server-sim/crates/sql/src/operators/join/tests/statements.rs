@@ -6,7 +6,7 @@ use crate::testing::{self, States, change, field_values, object, operator, value
 use bytes::Bytes;
 use hstream_query::Engine as _;
 use hstream_query::engine::{
-    Context, Dialect, FiniteQuery, Operator, Rows, ShardProgress, Source, Statement,
+    Action, Context, Dialect, FiniteQuery, Operator, QueryCreation, Rows, ShardProgress, Source,
 };
 use std::collections::HashMap;
 
@@ -45,7 +45,7 @@ fn batches<'a>(records: &[Record], encoded: &'a [Bytes]) -> Vec<Rows<'a>> {
 
 /// Reads the records as stored ones. Sources that need no order are read one after the other.
 fn finite(text: &str, batches: &[Rows<'_>], sources: &[usize]) -> Vec<String> {
-    let Ok(Statement::Select { query, .. }) = testing::parsed(&text.replace("EMIT CHANGES", ";")) else {
+    let Ok(Action::Select { query, .. }) = testing::parsed(&text.replace("EMIT CHANGES", ";")) else {
         panic!("{text}")
     };
     let mut query = Sql.plan_finite(&query, &Context::new(Dialect::STANDARD), 1 << 20).unwrap();
@@ -291,10 +291,8 @@ fn the_examples_of_the_manual_have_a_plan() {
     let mut views = HashMap::new();
     for text in blocks.flat_map(|block| block.split_inclusive(";\n")) {
         let (name, query) = match testing::parsed(text).unwrap() {
-            Statement::CreateView { name, query, .. } | Statement::CreateStreamAs { name, query, .. } => {
-                (name, query)
-            }
-            Statement::Select { query, .. } => {
+            Action::CreateQuery(QueryCreation { name, query, .. }) => (name, query),
+            Action::Select { query, .. } => {
                 assert!(Sql.plan_finite(&query, &Context::new(Dialect::STANDARD), 1 << 20).is_ok(), "{text}");
                 continue;
             }

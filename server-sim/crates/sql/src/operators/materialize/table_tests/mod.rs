@@ -12,7 +12,7 @@ use crate::Sql;
 use crate::testing::{self, States, batch_at, field_values};
 use bytes::Bytes;
 use hstream_query::Engine as _;
-use hstream_query::engine::{Command, Context, Dialect, Operator, Output, Query, Source, Statement};
+use hstream_query::engine::{Action, Context, Dialect, Operator, Output, Query, QueryCreation, Source};
 use std::sync::Arc;
 
 /// A running view or table, and its journalled state.
@@ -85,8 +85,7 @@ impl Running {
     /// The change records of a statement.
     fn changes(&self, statement: &str, parameters: &str) -> Result<Vec<Output>, String> {
         match Sql.parse(statement, &self.reading(parameters)).map_err(|error| error.text)? {
-            Command::Statement(Statement::Insert { record, .. }) => Ok(vec![record]),
-            Command::InsertRows { records, .. } => Ok(records),
+            Action::Insert { records, .. } => Ok(records),
             other => Err(format!("{other:?}")),
         }
     }
@@ -104,8 +103,7 @@ impl Running {
     /// The sorted rows.
     fn rows(&self) -> String {
         let context = self.reading("");
-        let Ok(Command::Statement(Statement::Select { query, .. })) = Sql.parse("SELECT * FROM t", &context)
-        else {
+        let Ok(Action::Select { query, .. }) = Sql.parse("SELECT * FROM t", &context) else {
             panic!("the read is invalid")
         };
         let page = self.operator.snapshot(&query, &context, usize::MAX).unwrap().next_page(usize::MAX);
@@ -117,7 +115,7 @@ impl Running {
 
 fn view_query(statement: &str, context: &Context) -> Query {
     match Sql.parse(statement, context) {
-        Ok(Command::Statement(Statement::CreateView { query, .. })) => query,
+        Ok(Action::CreateQuery(QueryCreation { query, .. })) => query,
         other => panic!("{statement}: {other:?}"),
     }
 }

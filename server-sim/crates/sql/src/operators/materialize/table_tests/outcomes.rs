@@ -4,9 +4,8 @@ use super::{Running, view_query};
 use crate::Sql;
 use crate::testing::{self, assert_parts_match, field_values};
 use bytes::Bytes;
-use hstream_query::Engine as _;
-use hstream_query::engine::Command;
-use hstream_query::internal::{Execution, RowChange, StoreRoom};
+use hstream_query::engine::{Action, Execution, StoreRoom, TableChange};
+use hstream_query::{Engine as _, RowChange};
 use std::collections::BTreeMap;
 
 const TABLE: &str = "CREATE TABLE t (id INT PRIMARY KEY, n INT NOT NULL DEFAULT 0, note VARCHAR(3))";
@@ -40,7 +39,7 @@ impl Owner {
     fn execute(&mut self, text: &str, limits: &Execution<'_>) -> String {
         let mut context = self.table.reading("");
         (context.waits, context.is_strict) = (true, self.is_strict);
-        let Command::ChangeTable(statement) = Sql.parse(text, &context).unwrap() else { panic!("{text}") };
+        let Action::ChangeTable(statement) = Sql.parse(text, &context).unwrap() else { panic!("{text}") };
         match self.table.operator.table().unwrap().execute(&statement, limits) {
             Ok(applied) => applied
                 .rows
@@ -166,7 +165,7 @@ fn only_statements_that_no_released_record_expresses_go_to_the_owner() {
         "INSERT INTO t (id) SELECT a FROM s",
     ] {
         let command = Sql.parse(statement, &table.reading(""));
-        assert!(matches!(command, Ok(Command::ChangeTable(_))), "{statement}: {command:?}");
+        assert!(matches!(command, Ok(Action::ChangeTable(_))), "{statement}: {command:?}");
     }
     table.run("INSERT INTO t VALUES (1, 105, NULL, '2026-03-01 23:30:00')", "");
     let stored = table.append(&[r#"{"key": {"id": 1}, "update": {"set": {"n": "n * 1.1"}}}"#]);
@@ -191,7 +190,9 @@ fn wider_columns_keep_their_rows_and_keys() {
     let mut table = Running::new(TABLE);
     table.run("INSERT INTO t VALUES (1, 5, 'abc'), (2, 6)", "");
     let alter = "ALTER TABLE t ALTER id TYPE NUMERIC, ALTER COLUMN n SET DATA TYPE DECIMAL(12,2), ALTER note TYPE TEXT";
-    let Ok(Command::AlterTable { statement, .. }) = Sql.parse(alter, &table.reading("")) else { panic!() };
+    let Ok(Action::AlterTable(TableChange { statement, .. })) = Sql.parse(alter, &table.reading("")) else {
+        panic!()
+    };
     table.query = view_query(&statement, &table.context);
     table.restart();
     assert_parts_match(&*table.operator, &table.states);

@@ -5,8 +5,7 @@ use crate::Sql;
 use crate::testing::{RAW, field_values};
 use bytes::Bytes;
 use hstream_query::Engine as _;
-use hstream_query::engine::Command;
-use hstream_query::internal::TableSchema;
+use hstream_query::engine::{Action, TableChange, TableSchema};
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
 use hstreamdb_proto::change::field::TRUNCATE_RECORD;
 use hstreamdb_proto::change::{Position, attribute};
@@ -56,7 +55,7 @@ impl Running {
 
     fn alter_with(&mut self, action: &str) {
         match Sql.parse(&format!("ALTER TABLE t {action}"), &self.reading("")) {
-            Ok(Command::AlterTable { statement, .. }) => self.redefine(&statement),
+            Ok(Action::AlterTable(TableChange { statement, .. })) => self.redefine(&statement),
             other => panic!("{other:?}"),
         }
     }

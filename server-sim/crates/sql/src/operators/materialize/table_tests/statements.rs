@@ -4,7 +4,7 @@ use super::{Running, view_query};
 use crate::Sql;
 use crate::testing::{JSON, record, shown};
 use hstream_query::Engine as _;
-use hstream_query::engine::{Command, Context, Dialect, Statement};
+use hstream_query::engine::{Action, Context, Dialect, QueryCreation, QueryTarget, TableChange};
 
 const STOCK: &str = "CREATE TABLE t (id BIGINT PRIMARY KEY, name VARCHAR(5) NOT NULL DEFAULT 'none', n INT, price DECIMAL(6,2))";
 
@@ -157,7 +157,10 @@ fn statements_that_a_table_cannot_run_are_refused_with_a_reason() {
     assert!(follower.changes("INSERT INTO t VALUES (1)", "").unwrap_err().contains("append the change to s"));
     let select =
         Sql.parse("INSERT INTO t SELECT a AS id, COUNT(*) AS n FROM s GROUP BY a", &table.reading(""));
-    assert!(matches!(select, Ok(Command::Statement(Statement::InsertSelect { .. }))), "{select:?}");
+    assert!(
+        matches!(select, Ok(Action::CreateQuery(QueryCreation { into: QueryTarget::Stream, .. }))),
+        "{select:?}"
+    );
 }
 
 #[test]
@@ -189,7 +192,8 @@ fn rows_survive_added_and_dropped_columns() {
         ),
         ("ALTER TABLE t ADD n INT, ADD IF NOT EXISTS tag INT", "a NULL x NULL"),
     ] {
-        let Ok(Command::AlterTable { statement, .. }) = Sql.parse(alter, &table.reading("")) else {
+        let Ok(Action::AlterTable(TableChange { statement, .. })) = Sql.parse(alter, &table.reading(""))
+        else {
             panic!("{alter}")
         };
         table.query = view_query(&statement, &table.context);

@@ -1,7 +1,7 @@
 //! Window functions through SQL text. Every step is followed by a restart.
 
 use crate::testing::{self, States, batch_at, change, object, operator, values};
-use hstream_query::engine::Statement;
+use hstream_query::engine::{Action, QueryCreation};
 
 /// Runs a step with one batch for each list of records. Steps are a second apart. Returns the values of their results.
 fn results(text: &str, steps: &[&[&str]]) -> Vec<String> {
@@ -112,7 +112,7 @@ fn unbounded_work_is_refused_with_an_alternative() {
         ("LAG(price, 501) OVER (ORDER BY price DESC)", "at most 500 other rows"),
     ] {
         let statement = testing::parsed(&format!("SELECT {call} FROM bids EMIT CHANGES;")).unwrap();
-        let Statement::Select { query, .. } = statement else { panic!("{call}") };
+        let Action::Select { query, .. } = statement else { panic!("{call}") };
         let error = testing::planned(&query).err().unwrap().text;
         assert!(error.contains(advice), "{error}");
     }
@@ -127,9 +127,7 @@ fn the_statements_of_the_manual_can_be_planned() {
     .unwrap();
     let blocks = page.split("```sql\n").skip(1).filter_map(|rest| rest.split("```").next());
     for text in blocks {
-        let (Statement::CreateView { query, .. } | Statement::CreateStreamAs { query, .. }) =
-            testing::parsed(text).unwrap()
-        else {
+        let Action::CreateQuery(QueryCreation { query, .. }) = testing::parsed(text).unwrap() else {
             panic!("{text}")
         };
         let plan = testing::plan_text(&query).unwrap_or_else(|error| panic!("{text}: {error}"));

@@ -143,9 +143,8 @@ fn other_keys_overtake_a_hot_key_whose_records_stay_in_order() {
 
 #[test]
 fn records_of_an_expired_lease_leave_the_window_unless_it_keeps_an_order() {
-    for (window, counts_delayed, leaves) in [(2, false, true), (2, true, false), (1, false, false)] {
+    for (window, leaves) in [(2, true), (1, false)] {
         let mut sim = Sim::new(window.into(), 1);
-        sim.change_rules(|rules| rules.counts_delayed = counts_delayed);
         let (lost, next) = (sim.attach_leased("lost"), sim.attach_leased("next"));
         let [first, second] = [(); 2].map(|()| (1, sim.append(1, window), (0..window).collect()));
         sim.receive(lost);

@@ -39,25 +39,6 @@ fn a_changed_window_applies_to_the_next_delivery() {
 }
 
 #[test]
-fn a_window_of_one_that_counts_delayed_records_keeps_the_order() {
-    for batches in [&[2][..], &[1, 1]] {
-        let mut sim = Sim::new(1, 1);
-        sim.change_rules(|rules| rules.counts_delayed = true);
-        for records in batches {
-            sim.append(1, *records);
-        }
-        let (consumer, first) = (sim.attach_worker("a"), (1, 1, vec![0]));
-        assert_eq!(sim.receive(consumer).len(), 1);
-        sim.start(consumer, &first);
-        sim.say(consumer, NACK_FOR_AN_HOUR, &first);
-        assert!(sim.state.counts().is_window_full);
-        assert_eq!(sim.after(HOUR, consumer), [(first, Some(Directive::Deliveries(2)))]);
-        sim.ack(1, 1, [0]);
-        assert_eq!(sim.receive(consumer).len(), 1);
-    }
-}
-
-#[test]
 fn a_lowered_delivery_limit_leaves_a_delayed_record_one_attempt() {
     let mut sim = Sim::limited(9, 1);
     sim.append(1, 1);

@@ -29,7 +29,6 @@ fn list_bytes(sim: &Sim) -> usize {
 fn records_arrive_at_their_times_through_restarts_and_use_no_window() {
     for settings in [PLAIN, STRICT, SHARED] {
         let mut sim = Sim::new(1, 1).with(settings);
-        sim.change_rules(|rules| rules.counts_delayed = true);
         let now_ms = sim.state.clock.ms as i64;
         sim.append_scheduled(1, "aaaa", &[-100 * 3_600_000, now_ms + 2000, 0, now_ms - 1]);
         sim.append_keys(1, "a");

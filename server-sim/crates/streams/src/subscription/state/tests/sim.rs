@@ -84,7 +84,6 @@ impl Sim {
     pub(super) fn new(max_unacked: u64, shards: u64) -> Self {
         let starts = (1..=shards).map(|shard| Start { shard, ..Start::default() }).collect();
         let rules = Rules {
-            counts_delayed: false,
             subscription: "s".into(),
             ack_timeout: TIMEOUT,
             max_unacked,

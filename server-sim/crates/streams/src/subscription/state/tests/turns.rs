@@ -58,7 +58,7 @@ fn batches_that_were_read_ahead_are_charged_and_freed_for_a_waiting_reader() {
     let (sim, consumer) = &mut full[0];
     sim.run();
     assert_eq!((sim.outboxes[consumer].records(), budget.usage("").used / 20_000), (2, 16));
-    let mut other = hstream_records::internal::ReadMemory::new(budget.pool());
+    let mut other = hstream_records::ReadMemory::new(budget.pool());
     assert!(!other.try_turn((8 << 20) - 30_000));
     assert!(futures::FutureExt::now_or_never(sim.state.memory_event()).is_some());
     sim.run();

@@ -4,7 +4,7 @@ use super::harness::{SHARD, sorted};
 use crate::Sql;
 use crate::testing::{self, States, batch_at, change, object, plain, plain_members};
 use hstream_query::Engine;
-use hstream_query::engine::{Operator, Query, Statement};
+use hstream_query::engine::{Action, Operator, Query, QueryCreation};
 use hstream_testkit::sample::{seeded, some_or_all};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -18,9 +18,7 @@ struct Running {
 
 fn query_of(statement: &str) -> Query {
     match testing::parsed(statement).unwrap_or_else(|error| panic!("{statement}: {error}")) {
-        Statement::Select { query, .. }
-        | Statement::CreateView { query, .. }
-        | Statement::CreateStreamAs { query, .. } => query,
+        Action::Select { query, .. } | Action::CreateQuery(QueryCreation { query, .. }) => query,
         other => panic!("{other:?}"),
     }
 }
