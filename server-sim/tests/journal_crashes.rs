@@ -2,7 +2,7 @@
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use hstream_query::engine::{Command, Context, Dialect, Operator, Query, Statement};
+use hstream_query::engine::{Action, Context, Dialect, Operator, Query, QueryCreation};
 use hstream_query::{
     Engine as _, InputHold, RunHooks, RunStart, StatementRequest, StoppedView, TableHooks, TableLink,
     serve_with_hold,
@@ -31,7 +31,7 @@ type Model = BTreeMap<u32, String>;
 
 fn table() -> Query {
     match Sql.parse("CREATE TABLE t (id INT PRIMARY KEY, note TEXT)", &Context::new(Dialect::STANDARD)) {
-        Ok(Command::Statement(Statement::CreateView { query, .. })) => query,
+        Ok(Action::CreateQuery(QueryCreation { query, .. })) => query,
         other => panic!("{other:?}"),
     }
 }
@@ -71,7 +71,7 @@ impl Checked {
         context.schemas.insert("t".to_owned(), Arc::new(schema));
         context.tables.insert("t".to_owned(), table.text.clone());
         context.waits = true;
-        let Command::ChangeTable(statement) = Sql.parse(sql, &context).unwrap() else { panic!("{sql}") };
+        let Action::ChangeTable(statement) = Sql.parse(sql, &context).unwrap() else { panic!("{sql}") };
         let request = Arc::new(StatementRequest {
             statement,
             inputs: Vec::new(),

@@ -44,8 +44,7 @@ async fn start_over(store: &EmbeddedStore, tokens: &[&str]) -> Node {
         lease: 5 * DEADLINE,
         ..ClusterConfig::default()
     };
-    let (sql, tokens) =
-        (Some(Arc::new(TestEngine) as _), Tokens::new(tokens.iter().map(|line| (*line).to_owned())));
+    let (sql, tokens) = (Arc::new(TestEngine), Tokens::new(tokens.iter().map(|line| (*line).to_owned())));
     let config = NodeConfig { port: 0, internal_port, cluster, sql, tokens, ..NodeConfig::default() };
     let node = Node::start_over(config, Stores::of(store), Net::new()).await.unwrap();
     poll("it serves", async || node.is_ready()).await;

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use tonic::{Code, Status};
 
 async fn start(data_dir: &Path) -> TestNode {
-    let (data_dir, sql) = (data_dir.to_owned(), Some(Arc::new(TestEngine) as _));
+    let (data_dir, sql) = (data_dir.to_owned(), Arc::new(TestEngine));
     TestNode::start_with(NodeConfig { port: 0, data_dir, sql, ..NodeConfig::default() }).await
 }
 
@@ -335,7 +335,7 @@ impl Engine for Failing {
         TestEngine.version()
     }
 
-    fn parse(&self, text: &str, context: &engine::Context) -> Result<engine::Command, SqlError> {
+    fn parse(&self, text: &str, context: &engine::Context) -> Result<engine::Action, SqlError> {
         TestEngine.parse(text, context)
     }
 
@@ -367,7 +367,7 @@ impl Operator for Failing {
 #[tokio::test]
 async fn failing_query_is_aborted_after_one_retry_and_not_shown_as_running() {
     let (folder, engine) = (TempDir::new().unwrap(), Failing::default());
-    let (data_dir, sql) = (folder.path().to_owned(), Some(Arc::new(engine.clone()) as _));
+    let (data_dir, sql) = (folder.path().to_owned(), Arc::new(engine.clone()));
     let mut node = TestNode::start_with(NodeConfig { port: 0, data_dir, sql, ..NodeConfig::default() }).await;
     let client = &mut node.client;
     let shard = create(client, "rows", 1).await[0];
