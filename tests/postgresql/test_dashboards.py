@@ -85,7 +85,7 @@ class Dashboards(unittest.TestCase):
 
     def append(self, stream: str, *notes: Any) -> None:
         records = [{"data": {"origin": "a", "note": note}} for note in notes]
-        self.assertEqual(200, self.http(f"/v1/streams/{stream}/records", records)[0])
+        self.assertEqual(200, self.http(f"/v1/streams/{stream}/records?on_misfit=ignore", records)[0])
 
     def test_reads_and_views_skip_a_bad_record_and_writes_do_not(self) -> None:
         counts = "AS SELECT origin, count(*) AS n FROM ev GROUP BY origin"
@@ -184,6 +184,6 @@ class Dashboards(unittest.TestCase):
         for key in ("", "k"):
             text = self.http("/v1/sql", {"sql": "INSERT INTO keyed VALUES (1)"}, key=key)[1]
             self.assertEqual(bool(key), "ignores Idempotency-Key" in text, text)
-        for values, warns in (("A", False), ("A", False), ("BC", True)):
-            text = self.http("/v1/streams/keyed/records", [{"data": value} for value in values], key="k")[1]
+        for values, warns in (([1], False), ([1], False), ([2, 3], True)):
+            text = self.http("/v1/streams/keyed/records", [{"data": {"n": n}} for n in values], key="k")[1]
             self.assertEqual(warns, "skipped 1 of 2" in text, text)

@@ -139,7 +139,9 @@ class Results(unittest.TestCase):
         self.assertEqual([("x", 2)], self.run_sql("SELECT * FROM shapes"))
 
     def test_statements_with_another_effect_than_in_postgresql_are_refused(self) -> None:
-        self.run_sql("CREATE TABLE spared (k INT PRIMARY KEY); CREATE STREAM spared_log (k INT)")
+        self.run_sql("CREATE TABLE spared (k INT PRIMARY KEY)")
+        # A declared stream without a retention counts as a table without a key.
+        self.run_sql("CREATE STREAM spared_log (k INT) WITH (DURATION = INTERVAL 1 DAY)")
         self.refused("CREATE TABLE spared_copy AS SELECT * FROM spared", "0A000", "INSERT INTO")
         self.refused("DROP TABLE IF EXISTS spared_log", "42809", "DROP STREAM")
         self.refused("DROP STREAM IF EXISTS spared CASCADE", "42809", "DROP TABLE")

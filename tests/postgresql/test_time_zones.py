@@ -200,7 +200,7 @@ class TimeZones(Comparison):
         sources = ["loose_times", "(SELECT * FROM loose_times) v JOIN (VALUES (1)) w(k) ON k = n"]
         self.compare([f"SELECT {items} FROM {source}" for source in sources], [NEW_YORK])
 
-    def test_a_definition_computes_in_utc_and_warns_where_that_differs(self) -> None:
+    def test_a_definition_with_utc_dates_computes_in_utc_and_warns_where_that_differs(self) -> None:
         view = "CREATE VIEW {{}} AS SELECT {} AS k, count(*) AS n FROM zoned GROUP BY 1".format
         alter = "CREATE STREAM {{0}} (a {}); ALTER STREAM {{0}} ALTER a TYPE {}".format
         for number, (zone, sql, warns) in enumerate(
@@ -223,6 +223,7 @@ class TimeZones(Comparison):
             with self.subTest(zone=zone, sql=sql), session(ours(), zone) as connection:
                 notices: list[str] = []
                 connection.add_notice_handler(lambda notice, seen=notices: seen.append(notice.message_primary or ""))
+                connection.execute("SET hstream.utc_dates = on")
                 connection.execute(sql.format(f"zoned_{number}"))
                 self.assertEqual(any("in UTC" in notice for notice in notices), warns, notices)
         with session(ours(), NEW_YORK) as connection:
