@@ -43,6 +43,7 @@ class Process:
 
         try:
             poll(f"{command[0]} to start", is_ready)
+            self._first_lines = self.log
         except BaseException:
             self.kill()
             raise
@@ -52,8 +53,8 @@ class Process:
         return self._log.read_text(errors="replace")
 
     def port(self, after: str) -> int:
-        """Returns the port that follows a text in the log."""
-        return int(re.findall(re.escape(after) + r"(\d+)", self.log)[0])
+        """Returns the port that follows a text in the log of the start."""
+        return int(re.findall(re.escape(after) + r"(\d+)", self._first_lines)[0])
 
     def stop(self) -> None:
         self._process.terminate()

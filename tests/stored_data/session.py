@@ -28,6 +28,7 @@ def ordered(values: list[Any]) -> list[Any]:
 def eventually(ask: Callable[[], Any], is_right: Callable[[Any], bool]) -> Any:
     """Repeats a call until its answer is right. At the deadline, it returns the last answer or raises its error."""
     deadline = time.monotonic() + TIMEOUT_SECONDS
+    pause = 0.05
     while time.monotonic() < deadline:
         try:
             answer = ask()
@@ -35,7 +36,8 @@ def eventually(ask: Callable[[], Any], is_right: Callable[[Any], bool]) -> Any:
                 return answer
         except _NOT_YET:
             pass
-        time.sleep(0.05)
+        time.sleep(pause)
+        pause = min(1.5 * pause, 0.5)
     return ask()
 
 
