@@ -870,7 +870,7 @@ record_to_row(Record, Options) -> hstreamdb_absent:in_error(Record, hstreamdb_qu
 -spec record_id_to_binary(#record_id{}) -> binary().
 record_id_to_binary(Id) -> hstreamdb_term:id_to_binary(Id).
 
-%% @doc Encodes a map as a structured record, as an append does. Numbers become floats. Integers beyond 2^53, Elixir's dates,
+%% @doc Encodes a map as a structured record, as an append does. Numbers become floats. Integers from 2^53, Elixir's dates,
 %% times and decimals, and each {@type native_value()} get their type labels. An error names the field that cannot be stored,
 %% such as a binary that is not UTF-8.
 -spec hrecord_encode(map()) -> {ok, binary()} | {error, error()}.

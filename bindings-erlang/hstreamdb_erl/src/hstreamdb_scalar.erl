@@ -126,7 +126,7 @@ integer(_Direction, {decimal, Digits}) ->
     integer(decode, Digits);
 integer(encode, #{'__struct__' := 'Elixir.Decimal', sign := Sign, coef := Digits, exp := 0}) when is_integer(Sign * Digits) ->
     {ok, Sign * Digits};
-%% A plain record stores an integer beyond 2^53 as a string.
+%% A writer without type labels stores an integer beyond 2^53 as a string.
 integer(Direction, Digits) when is_binary(Digits), byte_size(Digits) =< ?MAX_DIGITS ->
     try binary_to_integer(Digits) of
         Integer -> only_if(Direction =:= decode orelse abs(Integer) > ?MAX_EXACT, Integer)

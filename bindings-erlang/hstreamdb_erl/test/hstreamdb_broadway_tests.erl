@@ -232,6 +232,6 @@ delayed(Url) ->
         ?assertEqual([{<<"c">>, Count}], counts([Again])),
         {Again, Next}
     end,
-    {_, Last} = lists:foldl(Fail, {C, Running}, [2, 3, 4]),
-    ?assert(erlang:monotonic_time(millisecond) - Begun >= 600),
+    {_, Last} = lists:foldl(Fail, {C, Running}, [2, 3]),
+    ?assert(erlang:monotonic_time(millisecond) - Begun >= 2500),
     stop(Queue, Last).

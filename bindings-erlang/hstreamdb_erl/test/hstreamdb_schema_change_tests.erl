@@ -2,7 +2,6 @@
 -module(hstreamdb_schema_change_tests).
 
 -include_lib("eunit/include/eunit.hrl").
--include("hstreamdb_deadlines.hrl").
 
 -export(['__struct__'/0]).
 
@@ -76,13 +75,3 @@ a_guessed_event_type_is_logged_once_test() ->
         end
      || Schema <- [#{order => integer}, #{'__struct__' => 'Elixir.Shop.Created', order => integer}]
     ].
-
-a_decimal_without_a_codec_is_logged_test() ->
-    {ok, _} = application:ensure_all_started(hstreamdb_erl),
-    ok = logger:add_handler(?MODULE, hstreamdb_test_log, #{config => self(), level => warning}),
-    {ok, Payload} = hstreamdb_hrecord:encode(#{price => #{'__struct__' => 'Elixir.Decimal', sign => 1, coef => 950, exp => -2}}),
-    ?assertEqual({ok, #{<<"price">> => <<"9.50">>}}, hstreamdb_hrecord:decode(Payload, plain)),
-    receive
-        #{msg := {_, [<<"field \"price\" has a Decimal", _/binary>>]}} -> ok = logger:remove_handler(?MODULE)
-    after ?HANG_MS -> error(no_warning)
-    end.

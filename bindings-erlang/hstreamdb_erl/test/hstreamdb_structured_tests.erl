@@ -20,7 +20,7 @@ value(Depth) ->
     case rand:uniform(if Depth > 0 -> 8; true -> 6 end) of
         1 -> pick([{nil, undefined}, {null, undefined}, Same(undefined), Same(true), Same(false)]);
         2 -> pick([{ok, <<"ok">>}, {'ü', <<"ü"/utf8>>}, {3.0, 3}, {1.0e19, 10000000000000000000}, Same(1.0e300)]);
-        3 -> Same(pick([0, 1 bsl 53, -(1 bsl 53), rand:uniform(1000) - 500]));
+        3 -> Same(pick([0, (1 bsl 53) - 1, 1 - (1 bsl 53), rand:uniform(1000) - 500]));
         4 -> Same(rand:uniform(1000) + 0.25);
         5 -> Same(text());
         6 -> pick([Same([]), Same(#{}), Same(<<>>)]);
@@ -55,6 +55,16 @@ both_conversions_agree_test_() ->
          || _ <- lists:seq(1, 300)
         ]
     end}.
+
+both_conversions_label_the_same_integers_test() ->
+    [
+        begin
+            {ok, Payload} = Encode(Integer),
+            Label = #{<<"$numberLong">> => integer_to_binary(Integer)},
+            ?assertMatch({ok, #{<<"value">> := Label}}, hstreamdb:hrecord_decode(Payload))
+        end
+     || Encode <- [fun encode_generally/1, fun encode_directly/1], Integer <- [1 bsl 53, -(1 bsl 53)]
+    ].
 
 both_conversions_have_the_same_limits_test() ->
     Nest = fun(Wrap, Depth) -> lists:foldl(fun(_, Inner) -> Wrap(Inner) end, 1, lists:seq(1, Depth)) end,

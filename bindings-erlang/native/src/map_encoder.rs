@@ -4,7 +4,7 @@
 //! [`json_from`](crate::value::json_from).
 
 use crate::budget::{Budget, Declined};
-use hstreamdb::bindings::StructEncoder;
+use hstreamdb::bindings::{StructEncoder, label::MAX_PLAIN_INTEGER};
 use rustler::{Atom, Binary, MapIterator, Term, TermType};
 use std::cell::RefCell;
 
@@ -12,8 +12,6 @@ mod atoms {
     rustler::atoms! { undefined, null, nil, yes = "true", no = "false", struct_name = "__struct__" }
 }
 
-/// Larger integers are stored as text.
-const MAX_EXACT: u64 = 1 << 53;
 /// A thread keeps the encoder's buffers only after a record of at most this size.
 pub const MAX_RETAINED_BYTES: usize = 1 << 20;
 /// The number of atoms whose text a thread caches.
@@ -85,7 +83,7 @@ impl MapEncoder {
             TermType::Binary => self.wire.text(text(term, budget)?),
             TermType::Float => self.wire.number(term.decode()?),
             TermType::Integer => match term.decode::<i64>()? {
-                number if number.unsigned_abs() <= MAX_EXACT => self.wire.number(number as f64),
+                number if number.unsigned_abs() <= MAX_PLAIN_INTEGER => self.wire.number(number as f64),
                 _ => return Err(Declined::NotPlain),
             },
             TermType::Atom => match term.decode::<Atom>()? {
