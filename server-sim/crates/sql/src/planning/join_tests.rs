@@ -354,7 +354,7 @@ fn a_continuous_query_keeps_its_first_plan_unless_that_has_a_cross_product() {
         context.needs_first_plan = needs_first_plan;
         (
             Sql.describe_plan(&query, &context).unwrap(),
-            Sql.planner().bind(&query, &context).unwrap().second_plan_feature,
+            Sql.bind(&query, &context).unwrap().second_plan_feature,
         )
     };
     for from in [

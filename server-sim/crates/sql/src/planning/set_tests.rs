@@ -164,7 +164,7 @@ fn the_first_plan_has_none_of_these() {
         ("SELECT x.a FROM (x JOIN y ON x.a = y.a WITHIN 1 HOUR)", "a nested join"),
     ] {
         let (query, mut context) = (parse(&format!("{select} EMIT CHANGES")).unwrap(), context());
-        assert_eq!(Sql.planner().bind(&query, &context).unwrap().second_plan_feature, Some(feature));
+        assert_eq!(Sql.bind(&query, &context).unwrap().second_plan_feature, Some(feature));
         context.needs_first_plan = true;
         assert!(Sql.plan(&query, &context).is_err_and(|error| error.text.starts_with(feature)), "{select}");
     }

@@ -57,7 +57,7 @@ fn parsed_kind(text: &str, dialect: Dialect) -> Option<StatementKind> {
         Statement::Explain(..)
         | Statement::DescribeSelect(_)
         | Statement::Plain(Action::ShowCreate(..))
-        | Statement::Plain(Action::Describe(..) | Action::ShowFunctions | engine::Statement::Show(_)) => {
+        | Statement::Plain(Action::Describe(..) | Action::ShowFunctions | Action::Show(_)) => {
             StatementKind::Inspect
         }
         Statement::InsertSelect { .. } | Statement::Insert(_) => StatementKind::Insert,

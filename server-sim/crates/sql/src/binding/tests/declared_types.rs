@@ -113,7 +113,7 @@ fn results_have_postgresql_s_types() {
             &format!("SELECT {expression} AS x FROM d GROUP BY id, big, price, ratio, at, \"Tags\""),
             &context(),
         );
-        let schema = Sql.internals().result_schema(&query.unwrap(), &context()).unwrap().unwrap();
+        let schema = Sql.result_schema(&query.unwrap(), &context()).unwrap().unwrap();
         assert_eq!(schema.columns[0].data_type, expected, "{expression}");
     }
 }

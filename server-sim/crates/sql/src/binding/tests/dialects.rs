@@ -22,14 +22,12 @@ fn calls_are_found_in_every_clause_and_view() {
         ("SELECT b FROM (SELECT SQRT(a) AS b FROM s)", Some("SQRT")),
         ("SELECT SUM(a) OVER (PARTITION BY b ORDER BY @time) AS c FROM s", Some("SUM")),
     ] {
-        let newest =
-            Sql.planner().bind(&query(&format!("{select} EMIT CHANGES")), &context).unwrap().newest_function;
+        let newest = Sql.bind(&query(&format!("{select} EMIT CHANGES")), &context).unwrap().newest_function;
         assert_eq!(newest, name.map(|name| (name, Release::BASE)), "{select}");
     }
     let view = query("CREATE VIEW v AS SELECT MAX(a) AS top FROM s GROUP BY b");
     context.sources = vec![Source::View { query: view, context: context.clone() }];
-    let newest =
-        Sql.planner().bind(&query("SELECT top FROM v EMIT CHANGES"), &context).unwrap().newest_function;
+    let newest = Sql.bind(&query("SELECT top FROM v EMIT CHANGES"), &context).unwrap().newest_function;
     assert_eq!(newest, Some(("MAX", Release::BASE)));
 }
 
@@ -44,7 +42,7 @@ fn only_a_bare_not_after_case_needs_release_0_9() {
         ("case NOT IN (1)", false),
     ] {
         let select = query(&format!("SELECT {case} AS x FROM s EMIT CHANGES"));
-        let newest = Sql.planner().bind(&select, &Context::new(Dialect::STANDARD)).unwrap().newest_function;
+        let newest = Sql.bind(&select, &Context::new(Dialect::STANDARD)).unwrap().newest_function;
         assert_eq!(newest, is_new.then_some(("CASE NOT", Release::new(0, 9))), "{case}");
     }
 }

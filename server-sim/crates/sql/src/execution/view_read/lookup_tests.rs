@@ -35,10 +35,7 @@ impl View {
         let view = query(statement, &context);
         let operator = Sql.plan(&view, &context).unwrap();
         context.schemas.extend(
-            Sql.internals()
-                .result_schema(&view, &context)
-                .unwrap()
-                .map(|schema| ("v".to_owned(), Arc::new(schema))),
+            Sql.result_schema(&view, &context).unwrap().map(|schema| ("v".to_owned(), Arc::new(schema))),
         );
         let mut view = View { operator, context };
         let row = |id| format!(r#"{{"id": {id}, "n": {}, "day": "2024-01-{:02}"}}"#, id * 2, 1 + id % 28);
@@ -333,7 +330,7 @@ fn a_stored_join_fetches_only_the_rows_and_columns_that_it_needs() {
         let columns = ["id", "n", "note"].map(str::to_owned).to_vec();
         let view = |index| engine::Source::ViewRows { index, columns: columns.clone() };
         context.sources = (0..select.sources.len()).map(view).collect();
-        let fetches = Sql.internals().view_fetches(&select, &context).into_iter();
+        let fetches = Sql.view_fetches(&select, &context).into_iter();
         fetches
             .map(|one| format!("{}{}{}", one.items, one.filter, one.parameters).replace('"', ""))
             .collect::<Vec<_>>()

@@ -133,7 +133,7 @@ fn check_withdrawal(mut query: Running, tables: &mut Tables) {
             written.insert(key(result))
         };
     }
-    let withdrawal = Sql.internals().withdrawal(&plan.0, &plan.1).unwrap();
+    let withdrawal = Sql.withdrawal(&plan.0, &plan.1).unwrap();
     (query.operator, query.results) = (withdrawal.operator, Vec::new());
     query.states.iter().for_each(|(key, state)| assert!(query.operator.restore(key, state).unwrap()));
     query.settle(false);

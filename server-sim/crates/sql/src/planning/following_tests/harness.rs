@@ -113,9 +113,7 @@ impl Plan {
         context.features = feature::supported();
         let tables = NAMES.map(|name| parsed(&format!("CREATE TABLE {name} ({COLUMNS})"), &plain));
         for (name, table) in NAMES.into_iter().zip(&tables) {
-            context
-                .schemas
-                .insert(name.to_owned(), Arc::new(Sql.internals().table(table, &plain).unwrap().schema));
+            context.schemas.insert(name.to_owned(), Arc::new(Sql.table(table, &plain).unwrap().schema));
         }
         let query = parsed(text, &context);
         for name in &query.sources {

@@ -24,7 +24,7 @@ struct Twins {
 impl Twins {
     fn new(statement: &str) -> Twins {
         let (plan, mut context) = (Plan::new(statement, true, None), Context::latest());
-        let schema = Sql.internals().result_schema(&plan.0, &plan.1).unwrap().unwrap();
+        let schema = Sql.result_schema(&plan.0, &plan.1).unwrap().unwrap();
         context.schemas.insert("v".to_owned(), Arc::new(schema));
         context.streams_rows = true;
         let random = StdRng::seed_from_u64(sample::seed() + statement.len() as u64);

@@ -64,7 +64,7 @@ fn a_step_has_the_net_changes_of_the_columns_that_the_query_reads() {
     // `ALTER TABLE` has dropped a column, added one and widened another.
     assert_eq!(commit(&mut query, &[(1, "n=2 added=0", "n=5000000000 added=0")]), "1 5000000000 update");
     assert_eq!(
-        Sql.internals().copied_columns(&query.plan.0, &query.plan.1),
+        Sql.copied_columns(&query.plan.0, &query.plan.1),
         [("t".to_owned(), Some(vec!["id".into(), "n".into()]))]
     );
     let mut plain = running("SELECT id FROM t EMIT CHANGES");

@@ -83,9 +83,9 @@ fn a_copy_keeps_only_the_columns_that_its_query_reads() {
         let mut view = Running::new(&statement);
         view.feed(&(0..100).map(|id| row(id, 1)).collect::<Vec<_>>());
         let mut reader = view.reader("SELECT COUNT(*) AS ids, SUM(n) AS total FROM t");
-        let copied = Sql.internals().copied_columns(&reader.query, &reader.context);
+        let copied = Sql.copied_columns(&reader.query, &reader.context);
         assert_eq!(copied[0].1.as_ref().unwrap().join(" "), columns, "{statement}");
-        assert!(Sql.planner().bind(&reader.query, &reader.context).unwrap().second_plan_feature.is_some());
+        assert!(Sql.bind(&reader.query, &reader.context).unwrap().second_plan_feature.is_some());
         reader.feed(&(50..110).map(|id| row(id, 2)).collect::<Vec<_>>());
         for _ in 0..2 {
             assert_eq!(reader.rows(), "110 170", "{statement}");
@@ -104,6 +104,6 @@ fn the_first_plan_keeps_all_columns() {
     let mut reader = view.reader("SELECT SUM(n) AS total FROM t");
     reader.context.needs_first_plan = true;
     reader.restart();
-    assert_eq!(Sql.internals().copied_columns(&reader.query, &reader.context), [("t".to_owned(), None)]);
+    assert_eq!(Sql.copied_columns(&reader.query, &reader.context), [("t".to_owned(), None)]);
     assert_eq!((reader.rows().as_str(), reader.operator.held_bytes() > 100_000), ("5", true));
 }

@@ -153,7 +153,7 @@ fn every_form_of_a_result_gets_the_partition_key_of_a_statement() {
     ];
     let before = cases.map(|(json, _)| Output { key: String::new(), record: crate::testing::object(json) });
     let mut after = before.clone();
-    assert_eq!(crate::Sql.internals().partitioner(&table.query, None).unwrap()(&mut after), [1]);
+    assert_eq!(crate::Sql.partitioner(&table.query, None).unwrap()(&mut after), [1]);
     for ((before, after), (json, key)) in before.iter().zip(&after).zip(cases) {
         if key.is_empty() {
             assert_eq!(after, before);

@@ -57,7 +57,7 @@ impl Running {
     /// The context of a statement that names this view as `t`.
     fn reading(&self, parameters: &str) -> Context {
         let mut context = Context::new(Dialect::STANDARD).with_parameters(parameters);
-        if let Some(table) = Sql.internals().table(&self.query, &self.context) {
+        if let Some(table) = Sql.table(&self.query, &self.context) {
             context.schemas.insert("t".to_owned(), Arc::new(table.schema));
             context.tables.insert("t".to_owned(), self.query.text.clone());
         }

@@ -48,7 +48,7 @@ impl Running {
     }
 
     fn redefine(&mut self, statement: &str) {
-        self.context.features = Sql.planner().features();
+        self.context.features = Sql.features();
         self.query = view_query(statement, &self.context);
         self.restart();
     }
@@ -200,11 +200,11 @@ fn a_table_takes_the_columns_types_and_key_of_each_migration() {
         declaration(&["id"], &[id, ("m", 2, "integer", "bigint"), ("it's", 3, "integer", "smallint")]);
     let rekeyed =
         declaration(&["id", "k"], &[id, ("m", 2, "integer", "bigint"), ("k", 4, "string", "public.mood")]);
-    let columns = Sql.internals().source_schema(&first).unwrap().column_list();
+    let columns = Sql.source_schema(&first).unwrap().column_list();
     assert_eq!(columns, r#"(id INTEGER NOT NULL, n BIGINT, "it's" VARCHAR(5), PRIMARY KEY (id))"#);
     let mut table = Running::new("CREATE TABLE t (id INT PRIMARY KEY) FROM s");
     let migrate = |table: &mut Running, before, after| {
-        table.redefine(&Sql.internals().migrated_table(&table.query.text, before, after).unwrap());
+        table.redefine(&Sql.migrated_table(&table.query.text, before, after).unwrap());
     };
     migrate(&mut table, None, &first);
     table.feed(&[row(1, r#""n":1,"it's":"07""#, ""), row(2, r#""n":2,"it's":"x""#, "")]);
@@ -217,7 +217,7 @@ fn a_table_takes_the_columns_types_and_key_of_each_migration() {
         |k: &str, mark| captured(&json!({"key": {"id": 1, "k": k}, "value": {"m": 1}}).to_string(), mark);
     table.feed(&[begin(), keyed("a", ""), keyed("b", "last")]);
     assert_eq!([table.rows(), table.warnings()], ["1 1 a; 1 1 b", ""]);
-    let lineage = Sql.internals().table(&table.query, &table.context).unwrap().lineage;
+    let lineage = Sql.table(&table.query, &table.context).unwrap().lineage;
     assert_eq!((lineage.current("n"), lineage.revisions.get("n"), lineage.revisions["it's"]), ("m", None, 2));
     let refused = Sql.parse("ALTER TABLE t DROP COLUMN m", &table.reading("")).unwrap_err();
     assert!(refused.text.contains("takes its columns from its source"), "{refused}");
@@ -269,9 +269,8 @@ fn rows_and_records_from_before_skipped_migrations_get_the_exact_fills_and_names
         ("f", "fill", json!(LONG)),
         ("g", "fill", json!(r#""it's\\""#)),
     ]);
-    let migrated = |table: &Running, before, after| {
-        Sql.internals().migrated_table(&table.query.text, before, after).unwrap()
-    };
+    let migrated =
+        |table: &Running, before, after| Sql.migrated_table(&table.query.text, before, after).unwrap();
     let mut table = Running::new("CREATE TABLE t (id INT PRIMARY KEY) FROM s");
     table.redefine(&migrated(&table, None, &first));
     table.feed(&[row(1, r#""a":1"#, "")]);

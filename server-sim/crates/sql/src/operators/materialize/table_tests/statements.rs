@@ -170,14 +170,10 @@ fn a_table_is_a_view_of_the_second_plan_with_its_primary_key() {
         view_query("/* stock */ create table t (a INT, \"B\" INT, PRIMARY KEY (\"B\", A)) FROM s;", &context);
     assert_eq!(query.sources, ["s"]);
     assert_eq!(Sql.key_columns(&query, &context).unwrap().unwrap(), ["B", "a"]);
-    assert_eq!(Sql.planner().bind(&query, &context).unwrap().second_plan_feature, Some("a table"));
-    assert_eq!(Sql.planner().bind(&query, &context).unwrap().warnings, [""; 0]);
+    assert_eq!(Sql.bind(&query, &context).unwrap().second_plan_feature, Some("a table"));
+    assert_eq!(Sql.bind(&query, &context).unwrap().warnings, [""; 0]);
     assert!(Sql.plan(&query, &context).unwrap().needs_time_order());
-    assert!(
-        Sql.internals()
-            .table(&view_query("CREATE TABLE t AS SELECT COUNT(*) FROM s", &context), &context)
-            .is_none()
-    );
+    assert!(Sql.table(&view_query("CREATE TABLE t AS SELECT COUNT(*) FROM s", &context), &context).is_none());
 }
 
 #[test]
