@@ -34,7 +34,7 @@ async fn a_stop_returns_after_a_lasting_call_only_on_request() {
     ] {
         let mut queue = Queue::new(1, limit(1)).await;
         let (ids, client) = (queue.append(1, 1).await, queue.node.client().await);
-        let consumer = client.consumer("sub").redeliver_on_lease_end(true).await.unwrap();
+        let consumer = client.consumer("sub").await.unwrap();
         let options =
             RunOptions::new().call_timeout(call_timeout * SECOND).set("stop_waits_for_calls", waits);
         let mut calls = work(consumer.clone(), with_lasting_calls(options.unwrap(), blocks_run));

@@ -60,16 +60,3 @@ async fn a_handler_that_outlasts_the_limit_loses_its_record() {
     let _calls = run_slowly(&queue.consumer(0).await, RunOptions::new().max_ack_extension(TIMEOUT), true);
     assert_eq!(queue.dead_letters(&ids).await, ids);
 }
-
-#[simulated_test]
-async fn an_overdue_handler_that_is_not_cancelled_has_until_the_ack_timeout() {
-    for (ack_timeout_secs, dead_letters) in [(60, 0), (2, 1)] {
-        let mut queue = Queue::new(1, limit(1).ack_timeout_secs(ack_timeout_secs)).await;
-        let ids = queue.append(1, 1).await;
-        let consumer = queue.consumer(0).await;
-        let options = RunOptions::new().max_ack_extension(TIMEOUT).set("cancel_overdue", false).unwrap();
-        let _calls = run_slowly(&consumer, options, true);
-        assert_eq!(queue.dead_letters(&ids).await.len(), dead_letters);
-        assert_eq!(consumer.stats().handler_failures, 0);
-    }
-}

@@ -4,7 +4,6 @@ use super::job_queues::{Call, client_behind, work};
 use super::queue::{Queue, limit};
 use super::soon;
 use crate::logs::Written;
-use crate::node_under_test::client_builder;
 use hstream_testkit::{Link, simulated_test};
 use hstreamdb::{
     Consumer, FailureAction, HandlerResult, Offset, ReceivedRecord, Record, RecordId, RunOptions,
@@ -44,20 +43,19 @@ fn succeed(call: Call) {
 }
 
 #[simulated_test]
-async fn a_failed_record_keeps_its_place_only_in_edition_2028() {
-    for (edition, expected) in
-        [(2028, ["paid", "other", "paid", "shipped"]), (2027, ["paid", "shipped", "other", "paid"])]
-    {
+async fn a_failed_record_keeps_its_place_by_default() {
+    for (options, expected) in [
+        (RunOptions::new(), ["paid", "other", "paid", "shipped"]),
+        (RunOptions::new().hold_key(Duration::ZERO), ["paid", "shipped", "other", "paid"]),
+    ] {
         let queue = Queue::new(1, SubscriptionOptions::new()).await;
         for (key, status) in [("a", "paid"), ("a", "shipped"), ("b", "other")] {
             let record = Record::raw(status).with_key(key).with_attribute("status", status);
             queue.client.append("s", record).await.unwrap();
         }
-        let builder = client_builder().url(format!("hstream://{}", queue.node.address()));
-        let client = builder.set("edition", edition).unwrap().connect().await.unwrap();
-        let consumer = client.consumer("sub").start().await.unwrap();
+        let consumer = queue.client.consumer("sub").start().await.unwrap();
         let (seen, mut calls) = unbounded_channel();
-        let options = RunOptions::new().until_caught_up(true).on_error(FailureAction::Nack(None));
+        let options = options.until_caught_up(true).on_error(FailureAction::Nack(None));
         let run = consumer.run_records_with(options, move |record: ReceivedRecord, context| {
             let fails =
                 record.payload == "paid" && (context.delivery_count(), context.tries()) == (Some(1), 1);
@@ -203,7 +201,7 @@ async fn a_hold_outlasts_a_reconnect_and_begins_again_after_the_lease() {
         append(&mut queue, "aa").await;
         let link = Link::to(queue.node.address());
         let client = client_behind(&link, &queue.node).await;
-        let consumer = client.consumer("sub").redeliver_on_lease_end(true).start().await.unwrap();
+        let consumer = client.consumer("sub").start().await.unwrap();
         let options = holding().hold_key(60 * SECOND).retry_pauses(16 * SECOND, 16 * SECOND);
         let mut calls = work(consumer, options);
         drop(expect(&mut calls, "a", 1, 1).await);

@@ -5,7 +5,7 @@ mod batch_limits;
 mod blame;
 mod calls;
 mod caught_up;
-mod edition;
+mod defaults;
 mod extension;
 mod failures;
 mod first_outcome;

@@ -2,7 +2,6 @@
 
 use super::job_queues::{Call, work};
 use super::{TestNode, soon};
-use crate::node_under_test::client_builder;
 use hstream_testkit::simulated_test;
 use hstreamdb::bindings::handlers::expect_exit;
 use hstreamdb::{
@@ -13,10 +12,6 @@ use tokio::time::{Instant, timeout};
 
 /// Handlers get 25 s of it.
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
-
-async fn connect(node: &TestNode, edition: u16) -> Client {
-    client_builder().url(format!("hstream://{}", node.address())).edition(edition).connect().await.unwrap()
-}
 
 /// Returns a worker of the new queue `q`, and its running call.
 async fn running_job(client: &Client, options: RunOptions) -> (Consumer, Call) {
@@ -39,24 +34,21 @@ async fn seconds_until_signal(call: &Call) -> u64 {
 
 #[simulated_test]
 async fn a_job_is_signalled_shortly_before_the_timeout_unless_an_option_says_otherwise() {
-    for (edition, options, seconds) in [
-        (2028, RunOptions::new(), 23),
-        (2027, RunOptions::new(), 0),
-        (2027, RunOptions::new().stop_lets_jobs_finish(true), 23),
-        (2028, RunOptions::new().stop_lets_jobs_finish(false), 0),
-        (2028, RunOptions::new().stop_grace(Duration::ZERO), 0),
-        (2028, RunOptions::new().stop_grace(Duration::from_secs(5)), 5),
+    for (options, seconds) in [
+        (RunOptions::new(), 23),
+        (RunOptions::new().stop_grace(Duration::ZERO), 0),
+        (RunOptions::new().stop_grace(Duration::from_secs(5)), 5),
     ] {
         for is_drained in [false, true] {
             let node = TestNode::start().await;
-            let client = connect(&node, edition).await;
+            let client = node.client().await;
             let (consumer, call) = running_job(&client, options.clone()).await;
             if is_drained {
                 consumer.drain(STOP_TIMEOUT);
             } else {
                 drop(consumer.stop(STOP_TIMEOUT));
             }
-            assert_eq!(seconds_until_signal(&call).await, seconds, "{edition}: {options:?}");
+            assert_eq!(seconds_until_signal(&call).await, seconds, "{options:?}");
         }
     }
 }
@@ -64,7 +56,7 @@ async fn a_job_is_signalled_shortly_before_the_timeout_unless_an_option_says_oth
 #[simulated_test]
 async fn the_call_of_another_subscription_is_signalled_before_the_stop_returns() {
     let node = TestNode::start().await;
-    let client = connect(&node, 2028).await;
+    let client = node.client().await;
     client.create_stream("q", StreamOptions::new()).await.unwrap();
     client.create_subscription("q", "q", SubscriptionOptions::new()).await.unwrap();
     let (consumer, call) = running_call(&client, RunOptions::new()).await;
@@ -75,7 +67,7 @@ async fn the_call_of_another_subscription_is_signalled_before_the_stop_returns()
 #[simulated_test]
 async fn a_stop_without_a_timeout_lets_a_job_finish() {
     let node = TestNode::start().await;
-    let client = connect(&node, 2028).await;
+    let client = node.client().await;
     let (consumer, call) = running_job(&client, RunOptions::new()).await;
     let stop = consumer.stop(Duration::MAX);
     assert!(timeout(4 * STOP_TIMEOUT, call.context.cancelled()).await.is_err());
@@ -89,7 +81,7 @@ async fn the_earliest_deadline_applies() {
     let shorter = Duration::from_secs(16);
     for is_exit in [false, true] {
         let node = TestNode::start().await;
-        let client = connect(&node, 2028).await;
+        let client = node.client().await;
         let (consumer, call) = running_job(&client, RunOptions::new()).await;
         consumer.drain(STOP_TIMEOUT);
         assert!(timeout(Duration::from_secs(1), call.context.cancelled()).await.is_err());
@@ -105,7 +97,7 @@ async fn the_earliest_deadline_applies() {
 #[simulated_test]
 async fn a_failure_that_stops_the_run_leaves_the_stop_timeout_to_other_jobs() {
     let node = TestNode::start().await;
-    let client = connect(&node, 2028).await;
+    let client = node.client().await;
     client.create_queue("q", QueueOptions::new()).await.unwrap();
     for _ in 0..2 {
         client.append("q", Record::raw("job")).await.unwrap();
@@ -121,7 +113,7 @@ async fn a_failure_that_stops_the_run_leaves_the_stop_timeout_to_other_jobs() {
 #[simulated_test]
 async fn a_job_is_signalled_at_once_if_its_consumer_ends_by_itself() {
     let node = TestNode::start().await;
-    let client = connect(&node, 2028).await;
+    let client = node.client().await;
     let (_consumer, call) = running_job(&client, RunOptions::new()).await;
     client.delete_subscription("q", true).await.unwrap();
     timeout(Duration::from_secs(5), call.context.stopping()).await.unwrap();

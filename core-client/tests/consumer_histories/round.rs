@@ -9,7 +9,9 @@ use crate::consumer_histories::{
     server::Server,
     worker::Worker,
 };
-use hstreamdb::{AlterSubscriptionOptions, Client, Offset, RecordBatch, RecordId, Result, StreamOptions};
+use hstreamdb::{
+    Client, Offset, RecordBatch, RecordId, Result, StreamOptions, admin::AlterSubscriptionOptions,
+};
 use std::{convert::Infallible, time::Duration};
 use tokio::{
     sync::Mutex,

@@ -131,7 +131,6 @@ impl Application {
     async fn attach(self: Arc<Self>, network: &Network, machine: &Machine) -> Result<Consumer> {
         let client = network.client(machine).connect().await?;
         let mut builder = client.consumer(SUBSCRIPTION).name(format!("w{}", self.number));
-        builder = builder.redeliver_on_lease_end(self.incident.is_some() || self.has_holds);
         if let Some(batches) = self.plan.prefetch_batches {
             builder = builder.prefetch_batches(batches);
         }
@@ -166,7 +165,7 @@ impl Application {
         };
         let (this, options) = (self.clone(), self.plan.options());
         let options = if self.plan.outlasts_time_limit() { with_reported_calls(options) } else { options };
-        let options = if self.has_holds { self.with_holds(options) } else { options };
+        let options = if self.has_holds { self.with_holds(options) } else { options.hold_key(ms(0)) };
         let is_deploy = matches!(self.incident, Some(Incident::Deploy { .. }));
         let options = if is_deploy { with_lasting_calls(options, true) } else { options };
         let running = async {

@@ -34,7 +34,7 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
         }
         let delay = match previous.outcome {
             Outcome::Nacked(Some(delay)) | Outcome::Postponed(delay) => delay,
-            Outcome::Nacked(None) => timeline.plan.subscription.backoff.map_or(ms(0), |(base, _)| base),
+            Outcome::Nacked(None) => timeline.plan.subscription.nack_backoff(previous.delivery_count).0,
             _ => ms(0),
         };
         // Stored delays are rounded to milliseconds.

@@ -98,7 +98,12 @@ pub fn released(timeline: &Timeline<'_>, run: &Run) -> Duration {
     {
         return run.end + delay;
     }
-    let backoff = subscription.backoff.map_or(Duration::ZERO, |(_, max)| max.mul_f64(1.25));
+    let longest_backoff = if run.outcome == Outcome::Nacked(None) {
+        subscription.nack_backoff(run.delivery_count).1
+    } else {
+        subscription.backoff.unwrap_or_default().1
+    };
+    let backoff = longest_backoff.mul_f64(1.25);
     let delay = if let Outcome::Nacked(Some(delay)) | Outcome::Postponed(delay) = run.outcome {
         delay
     } else {

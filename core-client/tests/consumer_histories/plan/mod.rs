@@ -49,7 +49,7 @@ pub struct Plan {
     /// The longest time from the first worker's connection to the end of the last run.
     pub target: Option<Duration>,
     pub incident: Option<Incident>,
-    /// Whether the workers hold the key of a failed record for [`HOLD_LIMIT`].
+    /// Whether the workers hold the key of a failed record for [`HOLD_LIMIT`]. Otherwise they nack it at once.
     pub has_holds: bool,
     pub shards: u32,
     pub keys: usize,
@@ -214,6 +214,13 @@ fn pick<T: Copy>(random: &mut StdRng, choices: &[T]) -> T {
 }
 
 impl SubscriptionPlan {
+    /// Returns the shortest and the longest back-off after a nack of this delivery, without jitter.
+    pub fn nack_backoff(&self, delivery_count: u32) -> (Duration, Duration) {
+        let doublings = delivery_count.saturating_sub(1).min(6);
+        let of_consumer = ms(1000 << doublings).min(ms(60_000));
+        self.backoff.unwrap_or((ms(1000), of_consumer))
+    }
+
     pub fn options(&self) -> SubscriptionOptions {
         let mut options = SubscriptionOptions::new()
             .offset(StartFrom::Earliest)

@@ -1,12 +1,12 @@
-//! Tests of workers whose only option is the edition.
+//! Tests of workers without options.
 
 use super::job_queues::work;
 use super::queue::Queue;
 use super::{receive, soon};
 use crate::logs::Written;
 use crate::node_under_test::client_builder;
-use hstream_testkit::{Fault, Link, RpcProxy, simulated_test};
-use hstreamdb::{Client, Consumer, ErrorKind, HandlerResult, OrderBy, RunOptions, SubscriptionOptions};
+use hstream_testkit::{Link, simulated_test};
+use hstreamdb::{Consumer, HandlerResult, OrderBy, RunOptions, SubscriptionOptions};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -17,16 +17,12 @@ const SECOND: Duration = Duration::from_secs(1);
 async fn consumer_through(queue: &Queue, address: SocketAddr) -> Consumer {
     let mapping = vec![(queue.node.address().to_string(), address.to_string())];
     let builder = client_builder().url(format!("hstream://{address}")).set("host_mapping", mapping).unwrap();
-    let client = builder.set("edition", 2027).unwrap().connect().await.unwrap();
+    let client = builder.connect().await.unwrap();
     client.consumer("sub").start().await.unwrap()
 }
 
-async fn connect(url: String) -> Client {
-    client_builder().url(url).set("edition", 2027).unwrap().connect().await.unwrap()
-}
-
 async fn consumer(queue: &Queue) -> Consumer {
-    connect(format!("hstream://{}", queue.node.address())).await.consumer("sub").start().await.unwrap()
+    queue.client.consumer("sub").start().await.unwrap()
 }
 
 #[simulated_test]
@@ -102,18 +98,6 @@ async fn a_started_record_outlasts_a_lost_connection_and_moves_with_the_lease() 
     let moved = timeout(6 * SECOND, others.recv()).await.unwrap().unwrap();
     assert_eq!(moved.context.delivery_count(), Some(2));
     assert!(call.context.is_cancelled());
-}
-
-#[simulated_test]
-async fn a_server_without_the_lease_rule_is_refused_by_the_name_of_the_option() {
-    let mut queue = Queue::new(1, SubscriptionOptions::new()).await;
-    queue.append(1, 1).await;
-    let proxy = RpcProxy::start_broken(queue.node.address().port(), Fault::Published).await.unwrap();
-    let builder = connect(proxy.url()).await.consumer("sub");
-    let error = builder.clone().start().await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Unimplemented);
-    assert!(error.message().contains("redeliver_on_lease_end"), "{error}");
-    builder.redeliver_on_lease_end(false).start().await.unwrap();
 }
 
 #[simulated_test]
