@@ -225,14 +225,14 @@ class Delivery(SubscriptionCase):
         self.assertEqual(rows, [{"total": Decimal("25.00"), "big": ORDER.big, "at": ORDER.at}])
 
     def test_every_append_method_encodes_and_a_bad_value_appends_nothing(self):
-        name, lines = self.subscribe(), [Line("fig", n) for n in range(6)]
+        name, lines = self.subscribe(), [Line("fig", n) for n in range(5)]
         with self.client.producer(name, codec=Line) as producer:
             self.assertRaises(hstreamdb.InvalidArgumentError, producer.append_many, [lines[0], b"raw"])
             for index, method in enumerate((producer.append, producer.append_nowait, producer.submit)):
                 method(lines[index])
-            for index, method in enumerate((producer.append_many, producer.submit_many, producer.post), 3):
+            for index, method in enumerate((producer.append_many, producer.submit_many), 3):
                 method([lines[index]])
-        self.assertEqual([record.value() for record in self.read(name, 6, codec=Line)], lines)
+        self.assertEqual([record.value() for record in self.read(name, 5, codec=Line)], lines)
 
     def test_an_invalid_record_skips_the_handler_and_the_retries(self):
         name, handled, failures = self.subscribe([{"item": 1}, b"\xff", {"item": "fig"}]), [], []

@@ -400,14 +400,14 @@ class Room(unittest.TestCase):
         server = Server()
         self.addCleanup(server.stop)
 
-        async def cancelled(client, name):
+        async def cancelled(client, name, **options):
             await client.create_stream(name)
             producer = await client.producer(name, batch_max_age_ms=0, flow_control_records=1)
             await producer.append(b"0")
             server.pause()
             try:
                 sent = producer.append(b"1")
-                waiting = [getattr(producer, name)([b"%d" % number]) for number in (2, 3, 4)]
+                waiting = [getattr(producer, name)([b"%d" % number], **options) for number in (2, 3, 4)]
                 self.assertEqual(producer.pending.records, 4)
                 # The last one is not cancelled.
                 for each in waiting[:2]:
@@ -423,8 +423,8 @@ class Room(unittest.TestCase):
 
         async def main():
             async with await hstreamdb.connect(server.url, silence_timeout_ms=0, **LONG_TIMEOUTS) as client:
-                for name in ("append_many", "post"):
-                    self.assertEqual(await cancelled(client, name), [b"0", b"1", b"4"], name)
+                self.assertEqual(await cancelled(client, "append_many"), [b"0", b"1", b"4"])
+                self.assertEqual(await cancelled(client, "_post", tag=1), [b"0", b"1", b"4"])
 
         run(main())
 

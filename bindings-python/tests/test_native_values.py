@@ -122,7 +122,9 @@ class WithServer(SubscriptionCase):
         values += [value for batch in batches for value in batch.values() + batch.rows()]
         values += [*client.execute(sql), *client.select(sql), *run(awaited())]
         values += client.query(sql + " EMIT CHANGES LIMIT 1 WITH (START = EARLIEST)")
-        self.assertEqual(list(map(repr, values)), [repr(NATIVE)] * 20)
+        # An integer beyond 64 signed bits is stored as a decimal.
+        expected = {**NATIVE, "huge": Decimal(NATIVE["huge"])}
+        self.assertEqual(list(map(repr, values)), [repr(expected)] * 20)
 
         client.execute(f"CREATE TABLE {name}_t (day DATE PRIMARY KEY)")
         returned = client.execute(f"INSERT INTO {name}_t VALUES ('2027-01-02') RETURNING day")

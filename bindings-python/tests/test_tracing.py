@@ -85,8 +85,9 @@ class Tracing(SubscriptionCase):
         with self.traced.producer(name) as producer:
             for method in (producer.append, producer.append_nowait, producer.submit):
                 method(b"x")
-            for method in (producer.append_many, producer.submit_many, producer.post):
+            for method in (producer.append_many, producer.submit_many):
                 method([b"x", b"y"])
+            producer._post([b"x", b"y"], tag=1)
         sends = sorted(self.spans("send"), key=lambda span: span.start_time)
         counts = [span.attributes.get("messaging.batch.message_count") for span in sends]
         self.assertEqual(counts, [2, None, None, None, None, 2, 2, 2])

@@ -28,9 +28,9 @@ impl ClientBase {
 impl ClientBase {
     /// Creates a producer for a stream.
     ///
-    /// Takes the producer options, such as `batch_max_records`, `batch_max_age_ms`,
-    /// `compression` and `flow_control_bytes`. `on_batch` receives a `BatchReport` for every batch. It runs on the
-    /// event loop, or on a callback thread with `hstreamdb.sync`.
+    /// Takes the producer options, such as `batch_max_records`, `batch_max_age_ms`, `compression` and
+    /// `flow_control_bytes`. `on_batch` receives a `BatchReport` for every batch. It runs on the event loop, or on a
+    /// callback thread with `hstreamdb.sync`.
     ///
     /// With `codec`, the producer takes values of the codec's type. See `hstreamdb.Codec` for the possible codecs.
     ///
@@ -45,20 +45,15 @@ impl ClientBase {
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
         let client = self.connection.get(py)?;
-        let builder = arguments::apply(
-            py,
-            self.core_for_opening(&client).producer(stream),
-            options,
-            ProducerBuilder::set,
-        )?;
+        let builder = self.core_for_opening(&client).producer(stream);
+        let builder = arguments::apply(py, builder, options, ProducerBuilder::set)?;
         ProducerBase::make(py, builder, &client.core, &client.caller, stream, Codec::of(codec)?, on_batch)
     }
 
     /// Creates a consumer for a subscription.
     ///
-    /// Takes the consumer options, such as `name`, `prefetch_bytes`, `lease_ms` and
-    /// `auto_extend_ms`. `on_event` receives every `ConsumerEvent`. It runs on the event loop, or on a callback thread
-    /// with `hstreamdb.sync`.
+    /// Takes the consumer options, such as `name`, `prefetch_bytes`, `lease_ms` and `auto_extend_ms`. `on_event`
+    /// receives every `ConsumerEvent`. It runs on the event loop, or on a callback thread with `hstreamdb.sync`.
     ///
     /// With `codec`, a record's `value()` is decoded and validated. See `hstreamdb.Codec` for the possible codecs.
     ///
@@ -98,10 +93,9 @@ impl ClientBase {
     /// replay a stream: loop over its `records()`. It follows new records, unless `until="latest"` ends it after the
     /// stored ones.
     ///
-    /// Takes the reader options, such as `from_`, `until` and `max_batches`.
-    /// `from_` is `"earliest"`, `"latest"`, a `datetime`, milliseconds since 1970, a `timedelta` before now,
-    /// or the `StreamPosition` of an earlier reader. Only the readers of one shard or key take a `RecordId`.
-    /// `codec` is as for `consumer`.
+    /// Takes the reader options, such as `from_`, `until` and `max_batches`. `from_` is `"earliest"`, `"latest"`, a
+    /// `datetime`, milliseconds since 1970, a `timedelta` before now, or the `StreamPosition` of an earlier reader.
+    /// Only the readers of one shard or key take a `RecordId`. `codec` is as for `consumer`.
     ///
     /// Raises `InvalidArgumentError` for an unknown option; the message lists the valid ones.
     #[pyo3(signature = (stream, *, codec = None, **options))]
@@ -175,8 +169,8 @@ impl ClientBase {
     /// garbage-collected. Without `EMIT CHANGES`, a `SELECT` from a view or without `FROM` ends after its
     /// last row.
     ///
-    /// `params` and `codec` are as for `execute`. An invalid row raises `CodecError` after the rows before
-    /// it. Reading issues a `QueryWarning` if rows were dropped.
+    /// `params` and `codec` are as for `execute`. An invalid row raises `CodecError` after the rows before it. Reading
+    /// issues a `QueryWarning` if rows were dropped.
     ///
     /// Raises `InvalidArgumentError` for a parameter that has no SQL type. The first use of the iterator raises the
     /// errors of the statement.
