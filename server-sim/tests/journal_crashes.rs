@@ -67,7 +67,7 @@ impl Checked {
 
     async fn execute(&self, link: &TableLink, sql: &str, after: &Model) {
         let (table, mut context) = (table(), Context::new(Dialect::STANDARD));
-        let schema = Sql.internals().table(&table, &context).unwrap().schema;
+        let schema = Sql.table(&table, &context).unwrap().schema;
         context.schemas.insert("t".to_owned(), Arc::new(schema));
         context.tables.insert("t".to_owned(), table.text.clone());
         context.waits = true;
@@ -148,7 +148,7 @@ async fn a_crash_at_any_write_of_a_rotation_a_pass_or_a_truncation_leaves_whole_
             hidden: log.clone(),
             source: None,
         }),
-        classifier: Sql.internals().classifier(&table()),
+        classifier: Sql.classifier(&table()),
         ..RunHooks::default()
     };
     let (_reads, mut reads) = tokio::sync::mpsc::channel(1);

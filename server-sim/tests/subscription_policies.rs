@@ -216,8 +216,9 @@ async fn policy_changes_apply_to_attached_consumers_and_are_durable() {
     let mut next = Consumer::attach(&client, "sub", "next").await.unwrap();
     next.silent().await;
     let address = node.address();
-    let alter =
-        async |change| manage(address, change).await.map(|set| set.policy.unwrap().redelivery.unwrap());
+    let alter = async |change: AlterSubscriptionRequest| {
+        manage(address, change).await.map(|set| set.policy.unwrap().redelivery.unwrap())
+    };
     assert_eq!(policy_of(address, "sub").await.redelivery, Some(RedeliveryPolicy::default()));
     let redelivers = RedeliveryPolicy { redeliver_on_disconnect: true, ..Default::default() };
     let change = AlterSubscriptionRequest { redeliver_on_disconnect: Some(true), ..alteration("sub") };

@@ -155,7 +155,7 @@ async fn the_lag_of_uneven_batches_is_exact_after_a_restart() {
     assert_eq!((before.records, before.is_estimate), (10_001, false));
     node.stop().await;
 
-    let mut node = TestNode::start_with(with_http(dir.path())).await;
+    let node = TestNode::start_with(with_http(dir.path())).await;
     let address = node.node.http_address().unwrap();
     assert_eq!(value(&scrape(address).await, LAG), 10_001.0, "in the first scrape");
     exact_scrape(address).await;

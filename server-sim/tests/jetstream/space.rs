@@ -8,7 +8,6 @@ use hstream_server::node::NodeConfig;
 use hstream_server::store::jetstream::JetStreamOptions;
 use hstream_testkit::eventually;
 use hstream_testkit::nats::{Nats, NatsOptions};
-use hstreamdb_proto::api::*;
 use hstreamdb_proto::management::{LowerReplicasRequest, RaiseReplicasRequest};
 use std::process::Command;
 use tonic::Code;

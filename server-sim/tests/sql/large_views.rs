@@ -11,7 +11,6 @@ use hstream_testkit::eventually;
 use hstreamdb::admin::ResourceKind;
 use hstreamdb::{Client, Error, ErrorKind, Record, RecordBatch, Rows};
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 use tonic::Code;

@@ -9,7 +9,6 @@ use hstream_testkit::{Port, ServerOptions, ServerProcess, Store, sample};
 use hstreamdb::{Client, DeleteStreamOptions, ErrorKind, Record, RecordBatch, Rows, StreamOptions};
 use serde_json::{Value, json};
 use std::ops::Range;
-use std::sync::Arc;
 use std::time::Duration;
 use tempfile::TempDir;
 use tokio::time::timeout;

@@ -3,51 +3,69 @@
 
 use crate::sql::lifecycle::result_of;
 use crate::sql::with_tokens::{ADMIN, Server};
-use hstream_query::engine::{Command, Context, Dialect, Engine as _, Kind, Statement};
+use hstream_query::engine::{Action, Context, Dialect, Engine as _, Kind, QueryCreation, QueryTarget};
 use hstreamdb::{Client, ErrorKind};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 macro_rules! kinds {
-    ($($pattern:pat,)*) => {
+    ($($pattern:pat $(if $guard:expr)?,)*) => {
         const KINDS: &[&str] = &[$(stringify!($pattern)),*];
 
-        fn kind_of(statement: &Statement) -> &'static str {
+        fn kind_of(statement: &Action) -> Option<&'static str> {
             match statement {
-                $($pattern => stringify!($pattern),)*
+                $($pattern $(if $guard)? => Some(stringify!($pattern)),)*
                 // The parser produces neither.
-                Statement::Pause(Kind::Stream | Kind::View, _) | Statement::Resume(Kind::Stream | Kind::View, _) => unreachable!(),
+                Action::Pause(Kind::Stream | Kind::View, _) | Action::Resume(Kind::Stream | Kind::View, _) => unreachable!(),
+                // These need no case here.
+                Action::CreateTables(..)
+                | Action::CreateIndex(_)
+                | Action::AlterStream(_)
+                | Action::AlterColumns(..)
+                | Action::AlterTable(_)
+                | Action::ClearWarnings(_)
+                | Action::SetHold { .. }
+                | Action::SetOwner { .. }
+                | Action::Refresh(..)
+                | Action::DropCascade { .. }
+                | Action::DropIndex(_)
+                | Action::AppendSelected(_)
+                | Action::ChangeTable(_)
+                | Action::DescribeSelect(_)
+                | Action::Describe(..)
+                | Action::ShowCreate(..)
+                | Action::ShowFunctions => None,
             }
         }
     };
 }
 
 kinds! {
-    Statement::CreateStream { .. },
-    Statement::CreateStreamAs { or_replace: false, .. },
-    Statement::CreateStreamAs { or_replace: true, .. },
-    Statement::CreateView { or_replace: false, .. },
-    Statement::CreateView { or_replace: true, .. },
-    Statement::CreateConnector { is_source: true, .. },
-    Statement::CreateConnector { is_source: false, .. },
-    Statement::Insert { .. },
-    Statement::InsertSelect { .. },
-    Statement::Select { emits: true, .. },
-    Statement::Select { emits: false, .. },
-    Statement::Show(Kind::Stream),
-    Statement::Show(Kind::Query),
-    Statement::Show(Kind::View),
-    Statement::Show(Kind::Connector),
-    Statement::Drop { kind: Kind::Stream, .. },
-    Statement::Drop { kind: Kind::Query, .. },
-    Statement::Drop { kind: Kind::View, .. },
-    Statement::Drop { kind: Kind::Connector, .. },
-    Statement::Terminate(_),
-    Statement::Pause(Kind::Query, _),
-    Statement::Pause(Kind::Connector, _),
-    Statement::Resume(Kind::Query, _),
-    Statement::Resume(Kind::Connector, _),
-    Statement::Explain(_),
+    Action::CreateStream(_),
+    Action::CreateQuery(QueryCreation { into: QueryTarget::NewStream, or_replace: false, .. }),
+    Action::CreateQuery(QueryCreation { into: QueryTarget::NewStream, or_replace: true, .. }),
+    Action::CreateQuery(QueryCreation { into: QueryTarget::View, or_replace: false, .. }),
+    Action::CreateQuery(QueryCreation { into: QueryTarget::View, or_replace: true, .. }),
+    Action::CreateConnector { request, .. } if request.r#type.eq_ignore_ascii_case("source"),
+    Action::CreateConnector { .. },
+    Action::Insert { .. },
+    Action::CreateQuery(QueryCreation { into: QueryTarget::Stream, .. }),
+    Action::Select { emits: true, .. },
+    Action::Select { emits: false, .. },
+    Action::Show(Kind::Stream),
+    Action::Show(Kind::Query),
+    Action::Show(Kind::View),
+    Action::Show(Kind::Connector),
+    Action::Drop { kind: Kind::Stream, .. },
+    Action::Drop { kind: Kind::Query, .. },
+    Action::Drop { kind: Kind::View, .. },
+    Action::Drop { kind: Kind::Connector, .. },
+    Action::Terminate(_),
+    Action::Pause(Kind::Query, _),
+    Action::Pause(Kind::Connector, _),
+    Action::Resume(Kind::Query, _),
+    Action::Resume(Kind::Connector, _),
+    Action::Explain(_),
 }
 
 const RIGHTS: [&str; 4] = ["describe", "read", "write", "manage"];
@@ -248,12 +266,9 @@ async fn each_statement_takes_exactly_its_rights() {
 
     // Only clients accept a push query with a dead-letter stream.
     let statements = cases.iter().filter_map(|case| {
-        match hstream_sql::Sql.parse(&text(&server, case.sql, 0), &Context::new(Dialect::STANDARD)) {
-            Ok(Command::Statement(statement)) => Some(statement),
-            _ => None,
-        }
+        hstream_sql::Sql.parse(&text(&server, case.sql, 0), &Context::new(Dialect::STANDARD)).ok()
     });
-    let covered = statements.map(|statement| kind_of(&statement));
+    let covered = statements.filter_map(|statement| kind_of(&statement));
     assert_eq!(
         covered.collect::<BTreeSet<_>>(),
         KINDS.iter().copied().collect(),
