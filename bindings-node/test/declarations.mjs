@@ -23,6 +23,7 @@ const checker = program.getTypeChecker()
 const source = program.getSourceFile(entry)
 const isOurs = (symbol) => symbol.declarations?.some((node) => node.getSourceFile().fileName.startsWith(ours))
 const hasText = (symbol) => symbol.getDocumentationComment(checker).length > 0
+const isHidden = (symbol) => symbol.getJsDocTags(checker).some(({ name }) => name === 'hidden')
 const silent = []
 const loose = []
 const internal = []
@@ -34,7 +35,7 @@ for (const found of exported) {
   const type = checker.getDeclaredTypeOfSymbol(symbol)
   for (const member of type.getProperties().filter((member) => isOurs(member) && !KNOWN.test(member.name))) {
     const name = `${symbol.name}.${member.name}`
-    if (!hasText(member)) silent.push(name)
+    if (!hasText(member) && !isHidden(member)) silent.push(name)
     const shown = checker.typeToString(checker.getTypeOfSymbol(member), undefined, ts.TypeFormatFlags.NoTruncation)
     if (/(?<!")\bany\b/.test(shown)) loose.push(`${name}: ${shown}`)
     const flags = ts.getCombinedModifierFlags(member.valueDeclaration ?? member.declarations[0])

@@ -82,12 +82,15 @@ test('a handler that follows its signal is not reported', async (t) => {
 
 test("the core's lines reach the logger from its level up", async (t) => {
   for (const level of ['warn', 'debug']) {
-    await client.createStream(level)
+    await queue(level)
     const lines = logged(t, { level })
     const own = await connect(server.url)
     // The stream exists with another retention.
     await own.createStream(level, { backlogDurationSecs: 60 })
     await until(() => lines.some((line) => /^warn .*instead of 60/.test(line)))
+    // A consumer's events are debug lines.
+    await own.consumer(level)
+    await until(() => level === 'warn' || lines.some((line) => line.startsWith('debug')))
     await own.close()
     assert.equal(
       lines.some((line) => !line.startsWith('warn')),
