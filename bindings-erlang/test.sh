@@ -15,6 +15,8 @@ export ERL_FLAGS="+sbwt none +sbwtdcpu none +sbwtdio none ${ERL_FLAGS:-}"
 logs=$(mktemp -d)
 trap 'rm -rf "$logs"' EXIT
 passed=0 failed=0 skipped=0
+# The modules spend most of their time waiting for timers.
+jobs=$((2 * $(nproc)))
 
 # check TITLE COMMAND...: one test that passes if the command succeeds.
 check() {
@@ -53,7 +55,7 @@ with_rebar3() {
 
 case ${1:-} in
 '')
-    eunit "$(nproc)" test/*_tests.erl
+    eunit "$jobs" test/*_tests.erl
     check "the order service" escript "$root/examples/erlang/orders_test.escript"
     if [ -n "${HSTREAM_TEST_ALL:-}" ]; then
         eunit 1 test/system/*_tests.erl
@@ -68,7 +70,7 @@ case ${1:-} in
     fi
     ;;
 system) eunit 1 test/system/*_tests.erl ;;
-*) eunit "$(nproc)" "$@" ;;
+*) eunit "$jobs" "$@" ;;
 esac
 # A summary may show only the last lines.
 grep -rh -A 6 -e '\*failed\*' -e '\*timed out\*' "$logs"
