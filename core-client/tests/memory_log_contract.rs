@@ -11,4 +11,4 @@ async fn fresh() -> Subject {
     Subject { log: Arc::new(MemoryLog::new(move || now.load(Ordering::Relaxed))), clock, _keep: Box::new(()) }
 }
 
-hstream_server::store::contract!(fresh, with_conditions);
+hstream_server::store::contract!(fresh);

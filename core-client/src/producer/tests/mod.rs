@@ -247,7 +247,7 @@ async fn close_sends_accepted_records_and_refuses_later_ones() {
     assert_eq!(producer.append(Record::raw("late")).await.unwrap_err().kind(), ErrorKind::Closed);
     assert_eq!(producer.try_append(Record::raw("late")).unwrap_err().kind(), ErrorKind::Closed);
     let (error, _) =
-        producer.append_now(&[Record::raw("late")].iter().collect(), Box::new(|_| {})).err().unwrap();
+        producer.append_now(&RecordBatch::from_iter([Record::raw("late")]), Box::new(|_| {})).err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Closed);
     let again = producer.close(Duration::ZERO).await.unwrap();
     assert_eq!(again.acknowledged, report.acknowledged, "closing again is harmless");
@@ -314,7 +314,7 @@ fn a_runtime_that_goes_away_resolves_every_receipt_and_completion() {
     }
     assert!(futures::executor::block_on(receipt).is_err());
     let (error, _) =
-        producer.append_now(&[Record::raw("x")].iter().collect(), Box::new(|_| {})).err().unwrap();
+        producer.append_now(&RecordBatch::from_iter([Record::raw("x")]), Box::new(|_| {})).err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Closed);
     assert_eq!(producer.pending().records, 0);
 }
@@ -335,7 +335,8 @@ async fn flow_control_waits_fails_or_times_out() {
     let (timed, _model) = build(super::WhenFull::WaitTimeout(Duration::from_millis(50)));
     let _receipts = timed.append_many([Record::raw("1"), Record::raw("2")].iter().collect()).await.unwrap();
     assert_eq!(timed.append(Record::raw("3")).await.unwrap_err().kind(), ErrorKind::Overloaded);
-    let (error, ..) = timed.append_now(&[Record::raw("3")].iter().collect(), Box::new(|_| {})).err().unwrap();
+    let (error, ..) =
+        timed.append_now(&RecordBatch::from_iter([Record::raw("3")]), Box::new(|_| {})).err().unwrap();
     assert_eq!(error.kind(), ErrorKind::Overloaded);
     let three: RecordBatch = [Record::raw("1"), Record::raw("2"), Record::raw("3")].iter().collect();
     assert_eq!(timed.append_many(three).await.unwrap_err().kind(), ErrorKind::InvalidArgument);
