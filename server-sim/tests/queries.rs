@@ -136,6 +136,7 @@ async fn invalid_queries_are_refused_with_upstream_error_codes() {
     let mut node = start(folder.path()).await;
     let client = &mut node.client;
     create(client, "rows", 1).await;
+    create(client, "others", 1).await;
     make(client, "q", "CREATE STREAM numbered AS SELECT * FROM rows;").await.unwrap();
     for (id, sql, code, number) in [
         ("1q", "CREATE STREAM b AS SELECT * FROM rows;", Code::InvalidArgument, 404),
@@ -144,7 +145,7 @@ async fn invalid_queries_are_refused_with_upstream_error_codes() {
         ("r", "CREATE", Code::InvalidArgument, 402),
         ("r", "SELECT * FROM rows EMIT CHANGES;", Code::FailedPrecondition, 0),
         ("r", "CREATE STREAM b AS SELECT * FROM nowhere;", Code::NotFound, 200),
-        ("r", "CREATE STREAM numbered AS SELECT * FROM rows;", Code::AlreadyExists, 201),
+        ("r", "CREATE STREAM numbered AS SELECT * FROM others;", Code::AlreadyExists, 201),
         ("r", "INSERT INTO nowhere SELECT * FROM rows;", Code::NotFound, 200),
         ("r", "INSERT INTO rows SELECT * FROM rows;", Code::InvalidArgument, 402),
         ("r", "INSERT INTO rows SELECT * FROM numbered;", Code::InvalidArgument, 402),
@@ -156,7 +157,7 @@ async fn invalid_queries_are_refused_with_upstream_error_codes() {
     let listed = client.list_streams(ListStreamsRequest {}).await.unwrap().into_inner().streams;
     assert_eq!(
         listed.iter().map(|stream| stream.stream_name.as_str()).collect::<Vec<_>>(),
-        ["numbered", "rows"]
+        ["numbered", "others", "rows"]
     );
     assert_eq!(client.list_queries(ListQueriesRequest {}).await.unwrap().into_inner().queries.len(), 1);
     // The namespace is a prefix of the names.
@@ -311,7 +312,8 @@ async fn view_read_reflects_all_earlier_appends() {
     let both = [("a".to_owned(), 29.0), ("b".to_owned(), 1.0)];
     assert_eq!(select(client, "numbers").await.unwrap(), both);
 
-    let taken = make(client, "r", "CREATE VIEW numbers AS SELECT * FROM rows;").await;
+    create(client, "others", 1).await;
+    let taken = make(client, "r", "CREATE VIEW numbers AS SELECT * FROM others;").await;
     assert_eq!(refusal(taken), (Code::AlreadyExists, Some((501, "ViewExists".into(), json!("numbers")))));
     assert_eq!(refusal(select(client, "nothing").await).1.unwrap().0, 400);
     assert_eq!(refusal(delete(client, "q").await).1.unwrap().0, 403);
