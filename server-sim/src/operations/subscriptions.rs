@@ -19,8 +19,8 @@ use hstreamdb_proto::parse::time;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Nodes of release 1.0 accept `backoff_on_lost_worker`, and changes of the sharing or the order, only if every node has
-/// this feature.
+/// Nodes of release 1.0 accept `backoff_on_lost_worker`, and changes of the sharing or the order, only if every node
+/// has this feature.
 pub(crate) const WORKER_SETTINGS: &str = "worker settings";
 /// The time after which a lag is estimated without the newest appends of other nodes.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
