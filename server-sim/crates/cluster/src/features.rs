@@ -1,6 +1,6 @@
 //! The features that a resource can need from its node. See decision 0086.
 //!
-//! A definition lists the features that it needs, and a lease lists those that its node has. [`Shortfall::find`]
+//! A definition lists the features that it needs, and a lease lists those that its node has. `Shortfall::find`
 //! compares them, before a definition is stored and when its resource is placed.
 
 use crate::NodeId;
