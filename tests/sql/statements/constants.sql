@@ -4,6 +4,7 @@ SELECT 1;
 SELECT 1 AS ok;
 select 'hello' as greeting, 42 as answer, true as flag, null as nothing;
 SELECT 1 + 2 * 3;
+-- duckdb: SELECT 7 // 2
 SELECT 7 / 2;
 SELECT 7 / 2.0;
 SELECT -7 % 3;
@@ -12,8 +13,6 @@ SELECT 0.1 + 0.2;
 SELECT 0.1 + 0.2 = 0.3;
 SELECT 1e3 + .5;
 SELECT 19.99::numeric(10, 2) * 3;
--- differs: Rounding
--- ours: SELECT round_even(2.5, 0), -2 AS negative
 SELECT round(2.5), round(-2.5) AS negative;
 SELECT round(1234.5678, -2);
 SELECT pi();
@@ -27,8 +26,6 @@ SELECT 1 IN (2, NULL);
 SELECT '42'::int + 1;
 SELECT 'true'::boolean;
 SELECT 't'::bool AS a, 'no'::bool AS b;
--- differs: Casts to integers
--- ours: SELECT 3
 SELECT CAST(3.7 AS INTEGER);
 SELECT CAST(true AS INT);
 SELECT TRY_CAST('abc' AS INTEGER);
