@@ -61,7 +61,10 @@ test('the settings of the manual of 1.0 are accepted, and other years are refuse
   const started = await startServer({ binary: serverBinary(), edition: 2028 })
   t.after(() => started.stop())
   await (await connect(started.url, { edition: 2028 })).close()
-  await assert.rejects(connect(started.url, { edition: 2027 }), { name: 'InvalidArgumentError', message: /not supported/ })
+  await assert.rejects(connect(started.url, { edition: 2027 }), {
+    name: 'InvalidArgumentError',
+    message: /not supported/,
+  })
   await assert.rejects(startServer({ binary: serverBinary(), edition: 2027 }), /not supported/)
 })
 
