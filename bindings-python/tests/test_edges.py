@@ -400,14 +400,15 @@ class Room(unittest.TestCase):
         server = Server()
         self.addCleanup(server.stop)
 
-        async def cancelled(client, name, **options):
+        async def cancelled(client, method, **options):
+            name = method.lstrip("_")
             await client.create_stream(name)
             producer = await client.producer(name, batch_max_age_ms=0, flow_control_records=1)
             await producer.append(b"0")
             server.pause()
             try:
                 sent = producer.append(b"1")
-                waiting = [getattr(producer, name)([b"%d" % number], **options) for number in (2, 3, 4)]
+                waiting = [getattr(producer, method)([b"%d" % number], **options) for number in (2, 3, 4)]
                 self.assertEqual(producer.pending.records, 4)
                 # The last one is not cancelled.
                 for each in waiting[:2]:
