@@ -2,8 +2,8 @@
 //! themselves.
 
 use super::published::Published;
-use crate::node_under_test::{TestNode, soon};
-use hstream_testkit::{eventually, simulated_test};
+use crate::node_under_test::{TestNode, connect_to, soon};
+use hstream_testkit::{RpcProxy, eventually, simulated_test};
 use hstreamdb::{Client, ErrorKind, HRecord, Offset, Record, Rows};
 use hstreamdb_proto::api::TaskStatusPb;
 use serde_json::json;
@@ -148,11 +148,13 @@ async fn aborted_query_fails_after_its_last_row() {
 
 #[simulated_test]
 async fn unsupported_queries_and_other_statements_are_refused() {
-    let node = TestNode::start_without_sql().await;
-    let client = node.client().await;
+    let node = TestNode::start().await;
+    let proxy = RpcProxy::start(node.address().port()).await.unwrap();
+    proxy.answer("PushQuery", tonic::Code::Unimplemented as i32, "no such call");
+    let client = connect_to(&proxy.url()).await.unwrap();
     let error = soon(client.query(SQL)).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unimplemented);
-    assert!(error.message().contains("this server does not have queries"), "{error}");
+    assert!(error.message().contains("no such call"), "{error}");
     let error = soon(client.query("SHOW STREAMS;")).await.unwrap_err();
     assert_eq!((error.kind(), error.node()), (ErrorKind::InvalidArgument, None));
 }

@@ -1,55 +1,48 @@
-//! Tests that unsupported calls fail immediately. Release c9aebe4 has no queries or views, and no release has
-//! schemas.
+//! Tests that unsupported calls fail immediately.
 
-use crate::node_under_test::{TestNode, soon};
-use hstream_testkit::simulated_test;
+use crate::node_under_test::{TestNode, connect_to, soon};
+use hstream_testkit::{RpcProxy, simulated_test};
 use hstreamdb::{
-    Error, ErrorKind, Result,
+    ErrorKind,
     admin::{ConnectorKind, Schema},
 };
 
-fn unimplemented<T: std::fmt::Debug>(answers: &mut Vec<Error>, answer: Result<T>) {
-    answers.push(answer.unwrap_err());
-}
-
 #[simulated_test]
 async fn unimplemented_errors_name_the_call() {
-    let node = TestNode::start_without_sql().await;
-    let client = node.client().await;
+    let node = TestNode::start().await;
+    let proxy = RpcProxy::start(node.address().port()).await.unwrap();
+    let client = connect_to(&proxy.url()).await.unwrap();
     let schema = Schema { owner: "s".into(), columns: Vec::new() };
-    let mut errors = Vec::new();
     macro_rules! each {
-        ($($call:expr => $name:literal,)*) => {
-            let names = [$($name),*];
-            $(unimplemented(&mut errors, soon($call).await);)*
-            for (error, name) in errors.iter().zip(names) {
-                assert_eq!((error.kind(), error.status(), error.tries()), (ErrorKind::Unimplemented, Some(12), 1), "{error}");
-                assert!(!error.is_retryable() && !error.may_have_been_applied(), "{error}");
-                let text = error.to_string();
-                assert!(text.starts_with(name), "{text}");
-                assert!(text.contains("not offered by the server: this server does not have "), "{text}");
-                assert_eq!(error.node(), Some(node.address().to_string().as_str()));
-            }
-        };
+        ($($rpc:literal: $call:expr => $name:literal,)*) => {$(
+            proxy.answer($rpc, tonic::Code::Unimplemented as i32, "no such call");
+            let error = soon($call).await.unwrap_err();
+            assert_eq!((error.kind(), error.status(), error.tries()), (ErrorKind::Unimplemented, Some(12), 1), "{error}");
+            assert!(!error.is_retryable() && !error.may_have_been_applied(), "{error}");
+            let text = error.to_string();
+            assert!(text.starts_with($name), "{text}");
+            assert!(text.contains("not offered by the server: no such call"), "{text}");
+            assert_eq!(error.node(), Some(format!("127.0.0.1:{}", proxy.port()).as_str()));
+        )*};
     }
     each! {
-        client.create_query("q", "x") => "create query \"q\" at ",
-        client.create_query_with_namespace("q", "x", "n") => "create query \"q\" at ",
-        client.list_queries() => "list queries at ",
-        client.get_query("q") => "get query \"q\" at ",
-        client.terminate_query("q") => "terminate query \"q\" at ",
-        client.pause_query("q") => "pause query \"q\" at ",
-        client.resume_query("q") => "resume query \"q\" at ",
-        client.delete_query("q") => "delete query \"q\" at ",
-        client.execute("x", ()) => "execute at ",
-        client.parse_sql("x") => "parse sql at ",
-        client.list_views() => "list views at ",
-        client.get_view("v") => "get view \"v\" at ",
-        client.delete_view("v", false) => "delete view \"v\" at ",
-        client.delete_view("v", true) => "delete view \"v\" at ",
-        client.register_schema(&schema) => "register schema \"s\" at ",
-        client.get_schema("s") => "get schema \"s\" at ",
-        client.unregister_schema("s") => "unregister schema \"s\" at ",
+        "CreateQuery": client.create_query("q", "x") => "create query \"q\" at ",
+        "CreateQueryWithNamespace": client.create_query_with_namespace("q", "x", "n") => "create query \"q\" at ",
+        "ListQueries": client.list_queries() => "list queries at ",
+        "GetQuery": client.get_query("q") => "get query \"q\" at ",
+        "TerminateQuery": client.terminate_query("q") => "terminate query \"q\" at ",
+        "PauseQuery": client.pause_query("q") => "pause query \"q\" at ",
+        "ResumeQuery": client.resume_query("q") => "resume query \"q\" at ",
+        "DeleteQuery": client.delete_query("q") => "delete query \"q\" at ",
+        "ExecuteQuery": client.execute("x", ()) => "execute at ",
+        "ParseSql": client.parse_sql("x") => "parse sql at ",
+        "ListViews": client.list_views() => "list views at ",
+        "GetView": client.get_view("v") => "get view \"v\" at ",
+        "DeleteView": client.delete_view("v", false) => "delete view \"v\" at ",
+        "DeleteView": client.delete_view("v", true) => "delete view \"v\" at ",
+        "RegisterSchema": client.register_schema(&schema) => "register schema \"s\" at ",
+        "GetSchema": client.get_schema("s") => "get schema \"s\" at ",
+        "UnregisterSchema": client.unregister_schema("s") => "unregister schema \"s\" at ",
     }
 }
 

@@ -46,11 +46,6 @@ impl TestNode {
         Self::start_configured(NodeConfig { limits, ..NodeConfig::default() }).await
     }
 
-    /// Starts a node that answers query calls as release c9aebe4 does.
-    pub async fn start_without_sql() -> Self {
-        Self::start_configured(NodeConfig { sql: None, ..NodeConfig::default() }).await
-    }
-
     pub async fn start_configured(config: NodeConfig) -> Self {
         if net::is_simulated() {
             return Self::simulate(config, simulation::stores(Duration::ZERO)).await;
