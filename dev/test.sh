@@ -124,7 +124,7 @@ run_test() {
     set_up ${with_lint:+lint} "$command"
     if [ -n "$with_lint" ]; then
         export RUSTC_WORKSPACE_WRAPPER=$PWD/dev/clippy.sh
-        targets+=(--benches)
+        targets+=(--bench '*')
     fi
     build "$command"
     beside clockless_suites
