@@ -105,10 +105,6 @@ class PublishedNode(wire_grpc.HStreamApiServicer):
         return Empty()
 
     async def ExecuteQuery(self, request, context):
-        if request.stmt_text.startswith("SELECT"):
-            # SQL integers are sent as strings, because protobuf Struct numbers are floats.
-            fields = {"city": "Ulm", "n": {"$numberLong": "9007199254740993"}}
-            return wire.CommandQueryResponse(result_set=[row(SELECTVIEW=fields)])
         return wire.CommandQueryResponse(result_set=[row(explain="plan of " + request.stmt_text)])
 
     async def ParseSql(self, request, context):
@@ -125,6 +121,10 @@ class PublishedNode(wire_grpc.HStreamApiServicer):
             await self._find(context, self.views, request.viewId, 400, "ViewNotFound")
         self.views.pop(request.viewId, None)
         return Empty()
+
+    async def ExecuteViewQuery(self, request, context):
+        # SQL integers are sent as strings, because protobuf Struct numbers are floats.
+        return wire.ExecuteViewQueryResponse(results=[row(city="Ulm", n={"$numberLong": "9007199254740993"})])
 
     async def RegisterSchema(self, request, context):
         self.schemas[request.owner] = request
