@@ -1,3 +1,6 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # A RUSTC_WORKSPACE_WRAPPER that lints each crate while it compiles it. `cargo clippy` would check all dependencies a second time.
-exec clippy-driver "$@" -D warnings
+arguments=("$@")
+# No test runs a benchmark, so its code is not generated.
+if [[ $* = *" "*/benches/*.rs" "* ]]; then arguments=("${@/#--emit=dep-info,link/--emit=dep-info,metadata}"); fi
+exec clippy-driver "${arguments[@]}" -D warnings
