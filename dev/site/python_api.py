@@ -32,6 +32,8 @@ FIRST = [
     "QueryResult",
     "Rows",
 ]
+#: Type checkers accept this option, which has no effect.
+UNLISTED_OPTION = re.compile(r"^    edition: .*\n", re.MULTILINE)
 T = typing.TypeVar("T")
 
 
@@ -98,7 +100,8 @@ def importable(stub: ast.Module) -> str:
 
 def copy_package(folder: Path) -> None:
     for path in [*PACKAGE.rglob("*.py"), *PACKAGE.rglob("*.pyi")]:
-        module = with_attribute_docstrings(path.read_text(encoding="utf-8"))
+        source = UNLISTED_OPTION.sub("", path.read_text(encoding="utf-8"))
+        module = with_attribute_docstrings(source)
         text = importable(module) if path.suffix == ".pyi" else ast.unparse(module)
         text = re.sub(r":(?:class|func|meth|mod):`", "`", text)
         copy = (folder / path.relative_to(PACKAGE)).with_suffix(".py")
@@ -142,8 +145,6 @@ def arrange(package: typing.Any) -> None:
     vars(package).update({name: getattr(package, name) for name in upstream})
     for name in SUBMODULES:
         importlib.import_module(f"hstreamdb.{name}")
-    # It is accepted, but has no effect.
-    del package._options.ClientOptions.__annotations__["edition"]
     package.sync.__all__.sort(key=lambda name: [*FIRST, name.replace("Sync", "")].index(name.replace("Sync", "")))
 
     # pdoc omits the members of a private base class.
