@@ -55,7 +55,8 @@ class Warnings(SubscriptionCase):
             async with self.connect() as client, client.consumer(name) as consumer:
                 running = asyncio.ensure_future(consumer.run_records(block))
                 await began.wait()
-                self.assertEqual((await consumer.stop(0.05)).unfinished_handlers, 1)
+                # The handlers time out in the last part of the stop, which a stall of the machine must not cover.
+                self.assertEqual((await consumer.stop(2)).unfinished_handlers, 1)
                 await running
 
         run(main())
