@@ -35,7 +35,7 @@ fn lines_round_trip_in_every_encoding() {
 fn a_repeated_input_is_stored_once_and_can_be_scheduled() {
     let cluster = Cluster::start(&[]);
     let run = |line: &str| cluster.printed(&line.split(' ').collect::<Vec<_>>());
-    run("stream create s --idempotency-window 1h");
+    run("stream create s -b 7d --idempotency-window 1h");
     assert!(run("stream describe s").contains("Idempotency window: 3600 seconds"));
     assert!(run("stream alter s --idempotency-window 2h").contains("Idempotency window: 7200 seconds"));
     cluster.file("a.ndjson", "{\"id\": 1} {\"id\": 1}\n{\"id\": 2}\n");
