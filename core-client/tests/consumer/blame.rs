@@ -15,7 +15,7 @@ const SECOND: Duration = Duration::from_secs(1);
 async fn a_handler_knows_its_last_attempt() {
     let mut queue = Queue::new(1, limit(3)).await;
     let ids = queue.append(1, 1).await;
-    let mut calls = work(queue.consumer(0).await, RunOptions::new().on_error(FailureAction::Nack(None)));
+    let mut calls = work(queue.consumer(0).await, RunOptions::new().hold_key(Duration::ZERO));
     for expected in [false, false, true] {
         assert_eq!(soon(calls.recv()).await.unwrap().context.is_last_attempt(), expected);
     }
@@ -53,7 +53,8 @@ async fn a_stop_returns_after_a_lasting_call_only_on_request() {
             sleep(20 * SECOND).await;
             call.succeed.send(())
         });
-        let _next = queue.consumer(0).await;
+        // The next worker rejects the record if it gets it.
+        drop(work(queue.consumer(0).await, RunOptions::new().on_error(FailureAction::Reject)));
         let is_acknowledged = queue.dead_letters(&ids).await.is_empty();
         assert_eq!((seconds, is_acknowledged), expected, "{blocks_run} {waits} {closes}");
     }

@@ -121,7 +121,7 @@ async fn under_strict_order_an_overdue_call_keeps_its_key_until_it_ends() {
         assert_eq!(call.attempt(), attempt);
         call.succeed();
     }
-    assert!(ended_at.elapsed() < TIMEOUT);
+    assert_eq!(ended_at.elapsed().as_secs(), 1, "the back-off of a nack");
 }
 
 #[simulated_test]

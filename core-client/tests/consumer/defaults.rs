@@ -30,8 +30,8 @@ async fn a_failed_record_returns_after_a_growing_delay_that_the_log_announces() 
     let with_backoff = SubscriptionOptions::new().backoff_base_ms(3000).backoff_max_ms(3000);
     for (options, delays) in [(SubscriptionOptions::new(), [1, 2, 4, 8]), (with_backoff, [3; 4])] {
         let (written, _listening) = Written::capture();
-        let mut queue = Queue::new(1, options).await;
-        let id = queue.append(1, 1).await[0];
+        let queue = Queue::new(1, options).await;
+        let id = queue.client.append("s", hstreamdb::Record::raw("no key")).await.unwrap();
         let mut calls = work(consumer(&queue).await, RunOptions::new());
         let mut call = soon(calls.recv()).await.unwrap();
         for seconds in delays {
@@ -57,7 +57,7 @@ async fn the_log_names_strict_order_if_a_failed_record_is_overtaken_by_its_key()
         let (written, _listening) = Written::capture();
         let queue = Queue::new(1, SubscriptionOptions::new().strict_order(has_strict_order)).await;
         queue.client.append("s", hstreamdb::Record::raw("paid").with_key(key)).await.unwrap();
-        let mut calls = work(consumer(&queue).await, RunOptions::new());
+        let mut calls = work(consumer(&queue).await, RunOptions::new().hold_key(Duration::ZERO));
         drop(soon(calls.recv()).await.unwrap());
         soon(calls.recv()).await.unwrap().succeed.send(()).unwrap();
         let line = written.lines().into_iter().find(|line| line.contains("nacked")).unwrap();

@@ -71,7 +71,7 @@ async fn a_failing_job_is_retried_for_an_hour_and_can_then_be_redriven() {
 async fn a_job_leaves_a_killed_or_frozen_worker_after_one_lease_until_its_last_attempt() {
     for is_ordered in [false, true] {
         let options = QueueOptions::new().order_by_key(is_ordered).max_deliveries(4).backoff_base_ms(60_000);
-        let (node, client) = queue(options, &["a"]).await;
+        let (node, client) = queue(options.backoff_on_lost_worker(false), &["a"]).await;
         let mut lost: Vec<(Link, Call)> = Vec::new();
         for attempt in 1..=4 {
             let (link, began) = (Link::to(node.address()), Instant::now());

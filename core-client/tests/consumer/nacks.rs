@@ -157,7 +157,7 @@ async fn without_server_support_a_nack_waits_for_the_ack_timeout_and_a_rejection
         let consumer = connect_to(&proxy.url()).await.unwrap().consumer("sub").start().await.unwrap();
         let refused = consumer.reject(&ids, "bad").unwrap_err();
         assert_eq!(refused.kind(), ErrorKind::FailedPrecondition);
-        assert!(refused.message().contains("work-queues"), "{refused}");
+        assert!(refused.message().contains("an upstream server has no dead-letter streams"), "{refused}");
         let counts = Arc::new(Mutex::new(Vec::new()));
         let log = counts.clone();
         let handler = move |record: ReceivedRecord, context: HandlerContext| {

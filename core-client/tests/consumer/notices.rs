@@ -5,7 +5,7 @@ use super::queue::Queue;
 use super::{GRACE, receive, soon};
 use crate::logs::Written;
 use hstream_testkit::{HANG_TIMEOUT, Link, simulated_test};
-use hstreamdb::{Client, HandlerResult, Offset, Record, RunOptions, SubscriptionOptions};
+use hstreamdb::{Client, HandlerResult, Offset, Record, RunOptions, StartFrom, SubscriptionOptions};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -55,7 +55,8 @@ async fn a_late_subscription_is_explained_until_it_has_a_record() {
     let (written, _listening) = Written::capture();
     let mut queue = Queue::new(1, SubscriptionOptions::new()).await;
     queue.append(1, 2).await;
-    queue.client.create_subscription("late", "s", SubscriptionOptions::new()).await.unwrap();
+    let at_the_end = SubscriptionOptions::new().offset(StartFrom::Latest);
+    queue.client.create_subscription("late", "s", at_the_end).await.unwrap();
     catch_up(&queue.client, "late").await;
     assert_notices(&written, &["starts after"]);
     queue.append(1, 1).await;
@@ -83,7 +84,9 @@ async fn an_idle_worker_is_silent_beside_a_long_job_and_logs_the_status_once_its
     queue.append(1, 1).await;
     let link = Link::to(queue.node.address());
     let remote = client_behind(&link, &queue.node).await;
-    let mut calls = work(remote.consumer("sub").start().await.unwrap(), RunOptions::new());
+    // With a lease, the job would move to the idle worker.
+    let without_lease = remote.consumer("sub").lease(Duration::ZERO).start().await.unwrap();
+    let mut calls = work(without_lease, RunOptions::new());
     let _call = soon(calls.recv()).await.unwrap();
     let _others = work(queue.consumer(0).await, RunOptions::new());
     sleep(WAIT).await;

@@ -99,7 +99,7 @@ async fn a_service_prints_its_failures_and_finishes_its_handler_on_sigterm() {
         return tokio::time::timeout(HANG_TIMEOUT, serve(&url)).await.unwrap().unwrap();
     }
     let mut queue = queue().await;
-    let ids = queue.append(1, 3).await;
+    let ids = queue.append_keys(3).await;
     let service = Command::new(std::env::current_exe().unwrap())
         .arg("a_service_prints_its_failures_and_finishes_its_handler_on_sigterm")
         .env(SERVICE_URL, format!("hstream://{}", queue.node.address()))
@@ -113,20 +113,11 @@ async fn a_service_prints_its_failures_and_finishes_its_handler_on_sigterm() {
         Command::new("sh").arg("-c").arg(format!("kill -TERM {}", service.id())).status().unwrap().success()
     );
     let output = soon(tokio::task::spawn_blocking(|| service.wait_with_output())).await.unwrap().unwrap();
-    let expected = format!(
-        "hstreamdb: subscription \"sub\": failed records wait for the ack timeout before the subscription's back-off or \
-         delivery limit applies, because on_error is not set; set it to nack to apply them at once, or to skip to keep the wait\n\
-         hstreamdb: subscription \"sub\": the handler failed on record {}: no such customer (attempt 1, left unacknowledged; \
-         later records of its key run first, unless the subscription has strict_order)\n",
-        ids[0]
-    );
-    assert_eq!((output.status.code(), String::from_utf8(output.stderr).unwrap()), (Some(0), expected));
+    let log = String::from_utf8(output.stderr).unwrap();
+    let failure = format!("the handler failed on record {}: no such customer (attempt 1, ", ids[0]);
+    assert_eq!((output.status.code(), log.lines().count()), (Some(0), 1), "{log}");
+    assert!(log.starts_with(&format!("hstreamdb: subscription \"sub\": {failure}")), "{log}");
+    assert!(log.ends_with("; later records of its key wait)\n"), "{log}");
 
-    let (next, mut counts) = (queue.consumer(0).await, Vec::new());
-    for _ in 0..2 {
-        let batch = soon(next.next_batch()).await.unwrap().unwrap();
-        counts.push((batch.ids().to_vec(), batch.delivery_count()));
-        next.ack_batch(&batch).unwrap();
-    }
-    assert_eq!(counts, [(vec![ids[0]], Some(2)), (vec![ids[2]], Some(1))]);
+    assert_eq!(receive(&queue.consumer(0).await, 2).await, [ids[0], ids[2]]);
 }

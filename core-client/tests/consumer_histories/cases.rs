@@ -113,6 +113,8 @@ fn bulk_inserts(mut plan: Plan, api: Api, appended_together: usize) -> Plan {
 /// Every twentieth record fails repeatedly, and takes much longer than the others.
 fn failing_records(failure: Outcome) -> Plan {
     let mut plan = shared();
+    // Retries that are due at once compete most with new records.
+    plan.subscription.backoff = Some((ms(1), ms(1)));
     plan.add_records(300, |key| match key % 20 {
         0 => RecordPlan { failure, failures: 12, ..RecordPlan::new(key, ms(200)) },
         _ => RecordPlan::new(key, ms(5)),

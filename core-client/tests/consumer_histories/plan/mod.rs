@@ -268,7 +268,7 @@ impl WorkerPlan {
         let options = options.set("max_overdue_handlers", self.concurrency as i64).unwrap();
         match self.ordering {
             Ordering::None => options.ordered(false),
-            Ordering::Shard => options.ordered(true),
+            Ordering::Shard => options.order_by(OrderBy::Shard),
             Ordering::Key => options.order_by(OrderBy::Key),
         }
     }
