@@ -35,8 +35,8 @@ impl Cluster {
     /// With `lazy_connect`, the first call does that.
     ///
     /// # Errors
-    /// Within the connect timeout: `Unauthenticated` or `PermissionDenied` if a node returned that; `FailedPrecondition`
-    /// for a node before 1.0; otherwise `Unavailable`, with the error of each address.
+    /// Within the connect timeout: `Unauthenticated` or `PermissionDenied` if a node returned that;
+    /// `FailedPrecondition` for a node before 1.0; otherwise `Unavailable`, with the error of each address.
     pub(crate) async fn connect(settings: Settings) -> Result<Cluster> {
         let cluster = Cluster::new(settings)?;
         if !cluster.settings().lazy_connect {
