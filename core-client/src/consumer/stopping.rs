@@ -26,9 +26,13 @@ impl ConsumerShared {
         self.sleep_past_calls(deadline, OUTCOME_TIME).await;
     }
 
-    /// Resolves when the session must be aborted.
+    /// Resolves when the session must be aborted, and abandons the running handlers.
     pub(super) async fn session_times_out(&self, deadlines: Deadlines) {
         self.sleep_past_calls(deadlines.session, MAX_LEAVE_RESERVE).await;
+        // Both deadlines can pass together, and the report must count the handlers that still run.
+        if !self.handlers.settled() {
+            self.handlers.give_up();
+        }
     }
 
     /// Waits until all runs have ended, and abandons them at their timeout.

@@ -291,6 +291,23 @@ async fn slow_handler(
 }
 
 #[simulated_test]
+async fn p17_a_stop_without_time_reports_the_running_handler() {
+    let (_node, client, _) = node_with(&["slow"], 600).await;
+    let consumer = client.consumer("sub").start().await.unwrap();
+    let calls = Arc::new(Mutex::new(Vec::new()));
+    let gate = Arc::new(tokio::sync::Semaphore::new(0));
+    let seen = calls.clone();
+    let run = consumer.run_records(move |record, _| slow_handler(record, seen.clone(), gate.clone()));
+    let stop = async {
+        eventually("the handler", GRACE, || async { calls.lock().unwrap().pop() }).await;
+        consumer.stop(Duration::ZERO).await.unwrap()
+    };
+    let (ended, report) = soon(async { tokio::join!(run, stop) }).await;
+    ended.unwrap();
+    assert_eq!(report.unfinished_handlers, 1);
+}
+
+#[simulated_test]
 async fn p17_record_redelivered_during_its_handler_is_handled_once() {
     let (mut node, direct, _) = node_with(&["slow"], 600).await;
     let (proxy, client) = through_proxy(&node, Fault::None).await;
