@@ -100,7 +100,7 @@ async fn options_that_do_not_suit_the_subscription_are_warned_of_once() {
         (plain(), skip().concurrency(4), Some("handlers are idle")),
         (plain(), skip().concurrency(4).order_by(OrderBy::Shard), None),
         (
-            plain().dead_letter("dead", 5),
+            plain().backoff_base_ms(100).dead_letter("dead", 5),
             by_default().on_error(FailureAction::Skip),
             Some("set on_unreadable"),
         ),

@@ -369,14 +369,14 @@ mod tests {
             .backlog_duration_secs(9)
             .shard_count(9)
             .retention_bytes(9)
-            .if_not_exists(true);
+            .if_not_exists(false);
         for row in option_table().iter().filter(|row| row.scope == OptionScope::Stream) {
             if !row.default.is_empty() {
                 from_table = from_table.set(row.name, row.default).unwrap();
             }
         }
         assert_eq!(from_table.request("s"), StreamOptions::default().request("s"));
-        assert_eq!(from_table.if_not_exists, Some(false));
+        assert_eq!(from_table.if_not_exists, Some(true));
         let chosen = StreamOptions::new().set("replication_factor", 1).unwrap();
         assert_eq!(chosen, StreamOptions::new().replication_factor(1));
     }

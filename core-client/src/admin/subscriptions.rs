@@ -521,7 +521,7 @@ mod tests {
         let mut from_table = SubscriptionOptions::new()
             .ack_timeout_secs(1)
             .max_unacked_records(u32::MAX)
-            .offset(StartFrom::Earliest)
+            .offset(StartFrom::Latest)
             .redeliver_on_disconnect(true)
             .backoff_base_ms(5)
             .backoff_max_ms(6)
@@ -532,6 +532,6 @@ mod tests {
             from_table = from_table.set(row.name, row.default).unwrap();
         }
         assert_eq!(from_table.request("id", "s"), SubscriptionOptions::default().request("id", "s"));
-        assert_eq!(from_table.if_not_exists, Some(false));
+        assert_eq!(from_table.if_not_exists, Some(true));
     }
 }

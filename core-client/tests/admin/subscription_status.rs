@@ -128,7 +128,10 @@ async fn dead_letters_are_counted_for_each_subscription_until_a_redrive() {
     consumer.reject(&ids[..2], "bad").unwrap();
     status_with(&client, |status| status.dead_letters == 2).await;
     let other = client.subscription_status("other").await.unwrap();
-    assert_eq!((other.dead_letters, &*other.summary), (0, "All records are acknowledged."));
+    assert_eq!(
+        (other.dead_letters, &*other.summary),
+        (0, "No consumer is attached, and the lag is 3 records.")
+    );
     assert_eq!(client.redrive_subscription("sub").await.unwrap(), 2);
     assert_eq!(client.subscription_status("sub").await.unwrap().dead_letters, 0);
 

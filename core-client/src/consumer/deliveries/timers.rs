@@ -121,12 +121,9 @@ impl Deliveries {
         self.pulled_due = has_pulled.then(|| now + (interval / 2).max(TICK));
     }
 
-    /// Signals the running handlers if another consumer may receive their records: when the lease lapses if the order
-    /// is strict or they move with it, otherwise when the last confirmed extension may have run out.
+    /// Signals the running handlers if the lease has lapsed, because another consumer may then receive their records.
     pub(super) fn signal_if_lapsed(&mut self, now: Instant) {
-        let Some(lease) = self.lease.filter(|lease| now >= lease.until) else { return };
-        let has_run_out = |timeout| now + lease.duration + self.extension_interval() >= lease.until + timeout;
-        if self.is_fenced() || self.loses_started_with_lease() || self.ack_timeout.is_some_and(has_run_out) {
+        if self.has_lapsed(now) {
             let running = self.started.handled.values().filter(|job| !job.is_offered);
             running.filter_map(|job| job.handler.as_ref()).for_each(|handler| handler.signal.lose());
             self.return_lost_held();

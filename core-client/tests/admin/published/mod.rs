@@ -11,6 +11,7 @@ use crate::node_under_test::client_builder;
 use futures::future::BoxFuture;
 use hstream_testkit::net;
 use hstreamdb_proto::api::{self, h_stream_api_client::HStreamApiClient};
+use hstreamdb_proto::metadata::CAPABILITIES;
 use prost::Message;
 use state::{Answer, State};
 use std::{
@@ -234,8 +235,15 @@ impl Node {
         let Some(mut backend) = self.backend.clone() else {
             return Status::unimplemented("").into_http();
         };
+        // A session has negotiated its extensions with the real node.
+        let is_session = request.uri().path().ends_with("/StreamingFetch");
         match backend.ready().await {
             Ok(backend) => match backend.call(request).await {
+                Ok(mut response) if !is_session => {
+                    // The client would take this node for one of ours.
+                    response.headers_mut().remove(CAPABILITIES);
+                    response
+                }
                 Ok(response) => response,
                 Err(error) => Status::unavailable(error.to_string()).into_http(),
             },

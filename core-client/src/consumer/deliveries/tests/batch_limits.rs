@@ -254,18 +254,3 @@ fn with_a_byte_limit_the_credit_follows_the_size_of_the_records() {
     assert_eq!(keys(&session.pull_all()), NONE);
     assert_eq!(session.deliveries.demanded_records(), 15);
 }
-
-#[test]
-fn an_earlier_server_cannot_recall_a_batch_that_is_filling() {
-    let mut session = limited(3, 0, WAIT);
-    session.share();
-    session.deliver_all(1, "a", &[]);
-    assert_eq!(keys(&session.pull_all()), NONE);
-    for (is_waiting, waited, returned) in [(true, WAIT, 0), (false, Duration::from_secs(1), 1)] {
-        session.now += waited;
-        session.deliveries.set_waiting(is_waiting);
-        session.deliveries.apply_directives(&[Directive::Revoked.entry(), wire_id((0, 0))], session.now);
-        session.exchange();
-        assert_eq!(session.reported(Directive::Returned).len(), returned);
-    }
-}

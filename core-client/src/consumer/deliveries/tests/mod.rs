@@ -227,7 +227,7 @@ fn no_record_starts_while_the_lease_has_lapsed() {
         session.now += LEASE;
         session.deliveries.tick(session.now);
         assert_eq!(records(&session.start(Order::None, 8)), []);
-        assert_eq!(running[0].signal.is_lost(), has_strict_order);
+        assert!(running[0].signal.is_lost());
         session.exchange();
         assert_eq!(records(&session.start(Order::None, 8)), [(1, 1)]);
     }
@@ -375,14 +375,12 @@ fn a_pause_between_retries_does_not_fail_the_attempt() {
 }
 
 #[test]
-fn without_strict_order_a_disconnected_handler_is_signalled_before_its_ack_timeout_can_end() {
+fn a_disconnected_handler_is_signalled_when_its_lease_lapses() {
     let mut session = Session::new(false);
     session.receive(1, "a");
     let running = session.start(Order::None, 1);
-    // The last extension is almost a third of the ack timeout old.
-    session.wait(19);
     session.deliveries.session_lost(session.now);
-    for (seconds, is_lost) in [(30, false), (40, true)] {
+    for (seconds, is_lost) in [(4, false), (5, true)] {
         session.deliveries.tick(session.now + Duration::from_secs(seconds));
         assert_eq!(running[0].signal.is_lost(), is_lost);
     }
