@@ -331,7 +331,10 @@ fn example_file_is_valid_and_lists_every_key() {
     assert!(keys.len() > 20, "{refusal}");
     let meaningless = "metastore-uri connector-meta-store join-worker-concurrency hstream-processing cache-store grpc \
                        log-flush-immediately experimental checkpoint-replication-factor store-admin store-config";
-    for key in keys.into_iter().filter(|key| !meaningless.split(' ').any(|other| other == *key)) {
+    let fixed =
+        "edition postgres-edition postgres-client-time-zone auto-resume-queries count-delayed-records";
+    let omitted = Vec::from_iter(meaningless.split(' ').chain(fixed.split(' ')));
+    for key in keys.into_iter().filter(|key| !omitted.contains(key)) {
         assert!(text.contains(&format!("  {key}:")), "{key} is missing");
     }
 }

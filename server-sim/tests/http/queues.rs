@@ -26,7 +26,7 @@ async fn only_the_first_creation_needs_rights_and_a_changed_queue_gives_warnings
 
     let queue = json!({"name": "q", "dead_letter_stream": "q-dead-letters", "order_by_key": true, "max_deliveries": 25,
         "backoff_base_ms": 1000, "backoff_max_ms": 300_000, "ack_timeout_seconds": 60, "backlog_duration": 2_678_400,
-        "shard_count": 1, "idempotency_window_secs": 600});
+        "shard_count": 1, "idempotency_window_secs": 600, "backoff_on_lost_worker": true});
     for token in ["owner", "worker"] {
         assert_eq!(
             create(token, json!({"name": "q", "order_by_key": true, "idempotency_window_secs": 600})).await,

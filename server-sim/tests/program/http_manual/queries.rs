@@ -8,8 +8,9 @@ use serde_json::{Value, json};
 use std::net::SocketAddr;
 
 const LATE: &str = "CREATE STREAM late AS SELECT line, delay FROM rides WHERE delay > 300;";
-/// The same with its defaults.
-const STORED: &str = "CREATE STREAM late AS SELECT line, delay FROM rides WHERE delay > 300 WITH (START = EARLIEST, DURATION = UNLIMITED);";
+/// The same with its default start.
+const STORED: &str =
+    "CREATE STREAM late AS SELECT line, delay FROM rides WHERE delay > 300 WITH (START = EARLIEST);";
 
 struct Server {
     process: ServerProcess,
