@@ -24,8 +24,9 @@ async fn invalid_calls_are_refused_with_upstream_errors() {
     assert_eq!(code(node.create("people", "PIPE", TARGET, &none).await), (Code::InvalidArgument, 602));
     assert_eq!(code(node.create("people", "SOURCE", "oracle", &none).await), (Code::Unimplemented, 605));
     node.source("people", json!({}), json!({})).await;
-    let again = node.create("people", "source", TARGET, &none).await;
-    assert_eq!(code(again), (Code::AlreadyExists, 601));
+    node.create("people", "source", TARGET, &none).await.expect("no given setting differs");
+    let other = node.create("people", "source", TARGET, &json!({"config": {"notes": "elsewhere"}})).await;
+    assert_eq!(code(other), (Code::AlreadyExists, 601));
     let mut client = node.client();
     let name = || "nobody".to_owned();
     let missing = (Code::NotFound, 600);
