@@ -60,12 +60,10 @@ def queries_keep_their_dialect_or_move_with_their_state(session: Session) -> Non
 
 @upgrade("0.7")
 def copies_of_tables_stay_until_the_user_upgrades_them(session: Session) -> None:
-    session.run("CREATE VIEW mixed AS SELECT SUM(t.n) + MAX(total.n) AS n FROM t, total WITH (STRICT = FALSE)")
+    session.run("CREATE VIEW mixed AS SELECT SUM(t.n) + MAX(total.n) AS n FROM t, total")
     expect_numbers(session, top=110, mixed=430)
     session.run("UPDATE t SET n = n + 1 WHERE n > 0")
-    session.run(
-        *(f"{sql} WITH (STRICT = FALSE, START = LATEST, STATE = WARN, ONLINE = FALSE)" for sql in COPYING_VIEWS)
-    )
+    session.run(*COPYING_VIEWS)
     expect_numbers(session, top=111, total=217, mixed=434, seen=205)
     assert not advice(session, "top")
     assert advice(session, "seen").startswith("upgrade view total, then run")
@@ -101,7 +99,6 @@ def changes_that_copies_cannot_apply_are_refused(session: Session) -> None:
         "UPDATE u SET n = 0, m = 1 / (n - n) WHERE id = 2",
         "DELETE FROM u WHERE id = 1 AND m = 6",
     ]
-    # With an outcome, the table evaluates a change itself, and its copies get the resulting rows.
     changes = [f"{sql} WITH (WAIT = FALSE, STRICT = FALSE)" for sql in changes]
     assert_refused(session, changes, "added (m) after table u was copied by queries u_top, u_total, so nothing")
     session.run(
@@ -122,7 +119,7 @@ def changes_that_copies_cannot_apply_are_refused(session: Session) -> None:
 @upgrade("0.7", "0.8")
 def a_follower_has_the_dead_letters_and_the_counts_of_a_copy(session: Session) -> None:
     session.run("CREATE STREAM of_follower", failing_view("follower").replace("WITH (", "WITH (STRICT = FALSE, "))
-    expect(lambda: len(session.view("follower")), 1)
+    expect(lambda: session.view("follower"), session.view("copier"))
     assert "STATE = DISCARD" in advice(session, "copier")
     assert not advice(session, "follower")
     changes = [
@@ -149,7 +146,7 @@ def a_repeated_statement_is_corrected_unless_that_loses_state(session: Session) 
     expect(lambda: session.view("rebuilt"), [{"k": "true", "n": 2}])
     session.trim("docs")
     for sql in flags_view("kept"), flags_view("kept").replace(" FROM", ", COUNT(doc) AS m FROM"):
-        reply = session.reply(f"{sql} WITH (START = LATEST, STATE = WARN)")
+        reply = session.reply(sql)
         assert "the plan of an earlier release" in reply, reply
     session.run(INSERT_DOC)
     expect(lambda: session.view("kept"), [{"k": "TRUE", "n": 3, "m": 1}])
