@@ -1,6 +1,7 @@
 //! The address and credentials of a cluster.
 
 use crate::text::plain;
+use anstream::eprintln;
 use anyhow::{Result, bail};
 use hstreamdb::{Client, ClientBuilder, Error, ErrorKind};
 use serde::{Deserialize, Serialize};

@@ -3,6 +3,7 @@
 use crate::show::Show;
 use crate::table::table;
 use crate::text::{plain, plain_json};
+use anstream::eprintln;
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use hstreamdb::admin::AdminAnswer;

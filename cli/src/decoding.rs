@@ -15,6 +15,11 @@ pub(crate) const ADVICE: &str = "--encoding names another encoding, such as wind
 pub(crate) const HAS_NUL: &str = "has NUL bytes; add --encoding utf-16le or utf-16be if it is UTF-16 without a \
                                   byte-order mark, or --encoding utf-8 to keep them";
 
+/// A line feed of UTF-16 that is read in the other byte order. Unicode has no such character.
+const SWAPPED_LINE_FEED: char = '\u{a00}';
+
+const OTHER_ORDER: &str = "has the other byte order; exchange utf-16le and utf-16be in --encoding";
+
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(crate) struct InputEncoding {
     /// Encoding of an input without a byte-order mark, such as windows-1252 or utf-16le [default: UTF-8]
@@ -58,6 +63,7 @@ pub(crate) fn to_utf8<'a>(
 /// The input had invalid bytes there. The message follows a subject such as "line 1".
 pub(crate) fn checked<'a>(bytes: &'a [u8], decoded: Option<&'static Encoding>) -> Result<&'a str, String> {
     match std::str::from_utf8(bytes) {
+        Ok(text) if decoded.is_some() && text.contains(SWAPPED_LINE_FEED) => Err(OTHER_ORDER.to_owned()),
         Ok(text) if decoded.is_none() || !text.contains(char::REPLACEMENT_CHARACTER) => Ok(text),
         _ => Err(format!("is not {} text; {ADVICE}", decoded.unwrap_or(UTF_8).name())),
     }

@@ -43,6 +43,7 @@ mod table;
 mod text;
 mod waiting;
 
+use anstream::eprintln;
 use anyhow::{Context as _, Result};
 use clap::{Arg, ArgAction, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::Shell;

@@ -1,6 +1,7 @@
 //! The progress bar for bulk transfers.
 
 use crate::text::plain;
+use anstream::eprintln;
 use indicatif::{HumanCount, ProgressBar, ProgressDrawTarget, ProgressStyle};
 use std::io::IsTerminal as _;
 

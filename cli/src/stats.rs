@@ -3,6 +3,7 @@
 use crate::show::Show;
 use crate::table::table;
 use crate::text::plain;
+use anstream::eprintln;
 use anyhow::{Context as _, Result};
 use clap::Args;
 use hstreamdb::admin::{NodeFailure, Stat, StatRefusal, StatValues, StreamRate};

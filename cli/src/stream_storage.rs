@@ -4,6 +4,7 @@ use crate::show::{Show, rows};
 use crate::storage::change_log_note;
 use crate::table::table;
 use crate::text::{plain, size};
+use anstream::eprintln;
 use anyhow::Result;
 use chrono::{DateTime, SecondsFormat};
 use hstreamdb::admin::{AlterStreamOptions, StreamHolder, StreamStorage};

@@ -6,6 +6,7 @@ use crate::read::{Output, Printer};
 use crate::show::Show;
 use crate::stdout::{ReaderGone, reader_gone, written};
 use crate::text::plain;
+use anstream::eprintln;
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use hstreamdb::{Client, Consumer, RecordId};

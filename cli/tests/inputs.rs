@@ -126,6 +126,27 @@ fn text_in_an_unnamed_encoding_is_refused_with_the_option() {
 }
 
 #[test]
+fn utf16_in_the_other_byte_order_is_refused() {
+    for (name, text) in [("o.csv", "a,b\n1,2\n"), ("o.txt", "one\ntwo\n")] {
+        let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_be_bytes).collect();
+        let (code, records, stderr) = appended(name, &bytes, &["--encoding", "utf-16le"]);
+        assert_eq!((code, records.as_str()), (Some(1), ""), "{stderr}");
+        assert!(stderr.contains("has the other byte order"), "{stderr}");
+    }
+}
+
+#[test]
+fn an_import_continues_if_the_reader_of_its_errors_is_gone() {
+    let cluster = Cluster::start(&[("s", 1)]);
+    cluster.file("o.csv", b"a\nZ\xfcrich\nBern\n");
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let output = cluster.command(&["append", "s", "o.csv"]).stderr(writer).output().unwrap();
+    assert_eq!(output.status.code(), Some(1));
+    assert_eq!(cluster.printed(&["read", "s"]), "{\"a\":\"Bern\"}\n");
+}
+
+#[test]
 fn lf_crlf_and_cr_line_endings_are_accepted() {
     for end in ["\n", "\r\n", "\r"] {
         let rows = ["id,name", "1,\"a\nb\"", "", "2,b"].join(end);

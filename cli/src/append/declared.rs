@@ -1,6 +1,7 @@
 //! Applies the declared columns of the stream to the input.
 
 use super::format::Format;
+use anstream::eprintln;
 use anyhow::Result;
 use hstreamdb::bindings::declared::{
     FitOptions, Fitter, InputKind, Misfit, MisfitLog, OnMisfit, Target, target_lookup,

@@ -30,6 +30,7 @@ use crate::show::Show;
 use crate::text::{plain, records};
 use crate::waiting;
 use annotations::Annotations;
+use anstream::eprintln;
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use date_format::DateFormat;

@@ -2,6 +2,7 @@
 
 use crate::interrupt::Interrupt;
 use crate::show::Show;
+use anstream::eprintln;
 use anyhow::Result;
 use hdrhistogram::Histogram;
 use parking_lot::Mutex;

@@ -4,6 +4,7 @@ use super::load::{Load, seconds};
 use super::meter::{Measured, Meter};
 use super::streams::{Streams, delete};
 use crate::show::Show;
+use anstream::eprintln;
 use anyhow::Result;
 use clap::Args;
 use hstreamdb::{Client, SubscriptionOptions};

@@ -1,5 +1,6 @@
 //! Creates and deletes the temporary streams of a benchmark.
 
+use anstream::eprintln;
 use anyhow::Result;
 use clap::Args;
 use hstreamdb::{Client, DeleteStreamOptions, StreamOptions};

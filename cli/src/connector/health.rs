@@ -2,6 +2,7 @@
 
 use crate::table::table;
 use crate::text::plain;
+use anstream::eprintln;
 use anyhow::Result;
 use hstreamdb::admin::{ConnectorHealth, ConnectorInfo};
 use hstreamdb::{Client, ErrorKind, bindings::Value};

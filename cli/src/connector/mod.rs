@@ -13,6 +13,7 @@ use crate::show::Show;
 use crate::stdout::print_line;
 use crate::table::table;
 use crate::text::plain;
+use anstream::eprintln;
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use config::{Configuration, Settings};

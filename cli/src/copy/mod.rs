@@ -9,6 +9,7 @@ use crate::progress::Progress;
 use crate::read;
 use crate::show::Show;
 use crate::waiting;
+use anstream::eprintln;
 use anyhow::{Context as _, Result, bail};
 use checkpoint::Checkpoint;
 use clap::Args;

@@ -9,6 +9,7 @@ use crate::interrupt::Interrupt;
 use crate::show::Show;
 use crate::stdout::{ReaderGone, reader_gone};
 use crate::text::plain;
+use anstream::eprintln;
 use anyhow::Result;
 use clap::Args;
 use hstreamdb::{Client, Offset, ReadFrom, Reader};

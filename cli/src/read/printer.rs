@@ -4,6 +4,7 @@ use crate::formula::{OTHER_SEPARATORS, guarded, starts_formula_with_next_cell};
 use crate::show::Show;
 use crate::stdout::written;
 use crate::text::{plain, plain_json};
+use anstream::eprintln;
 use anyhow::Result;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;

@@ -3,6 +3,7 @@
 use super::column_order::ColumnOrder;
 use crate::read::printer::Columns;
 use crate::text::plain;
+use anstream::eprintln;
 use anyhow::Result;
 use hstreamdb::ReceivedRecord;
 use std::io::{IsTerminal as _, stdout};

@@ -3,6 +3,7 @@
 use super::statement::Statement;
 use crate::show::Show;
 use crate::text::plain;
+use anstream::eprintln;
 use anyhow::Error;
 use hstreamdb_proto::sql_error::{Position, with_position};
 use std::fmt::Write as _;

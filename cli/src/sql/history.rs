@@ -1,6 +1,7 @@
 //! Persists the history of the SQL shell.
 
 use crate::text::plain;
+use anstream::eprintln;
 use rustyline::history::FileHistory;
 use rustyline::{Editor, Helper};
 use std::io::ErrorKind;

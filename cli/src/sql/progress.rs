@@ -1,5 +1,6 @@
 //! Shows the progress of a SELECT over stored records, as one line on a terminal.
 
+use anstream::eprint;
 use hstreamdb::query::ScanProgress;
 use std::io::{IsTerminal as _, stderr};
 use std::time::{Duration, Instant};

@@ -10,6 +10,7 @@ use super::warnings::{WarningLog, warn};
 use crate::show::Show;
 use crate::stdout::{ReaderGone, print_line, reader_gone};
 use crate::text::plain;
+use anstream::eprintln;
 use anyhow::{Context as _, Result};
 use hstreamdb::bindings::{Executed, plain_row};
 use hstreamdb::{Client, Parameters, Row, Rows};

@@ -9,6 +9,7 @@ use super::statement::Splitter;
 use crate::interrupt::CtrlC;
 use crate::stdout::print_line;
 use crate::text::plain;
+use anstream::eprintln;
 use anyhow::Result;
 use std::process::ExitCode;
 

@@ -2,6 +2,7 @@
 
 use crate::show::Show;
 use crate::text::{plain, plain_json};
+use anstream::eprintln;
 use hstreamdb::query::QueryWarning;
 use serde_json::json;
 use std::collections::HashMap;
