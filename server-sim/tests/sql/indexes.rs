@@ -41,9 +41,11 @@ async fn an_index_outlives_a_kill_and_new_definitions_but_not_its_column() {
         &["CREATE INDEX ON t (N DESC)", "CREATE INDEX i ON v (n)", "CREATE INDEX IF NOT EXISTS i ON v (n)"],
     )
     .await;
-    assert_warns(&warnings(&client, "CREATE INDEX i ON t (n)").await, "i exists with another definition");
+    for name in ["i", "v"] {
+        let warned = warnings(&client, &format!("CREATE INDEX {name} ON t (n)")).await;
+        assert_warns(&warned, &format!("no index was created, because {name} exists"));
+    }
     for (sql, text) in [
-        ("CREATE INDEX v ON t (n)", "already exists"),
         ("CREATE INDEX ON t (doc)", "its type is JSON"),
         ("CREATE INDEX ON v (seen)", "from the clock"),
         ("DROP INDEX i ON t", "does not exist"),

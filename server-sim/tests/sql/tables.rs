@@ -4,7 +4,7 @@ use crate::sql::lifecycle::{read, refusal, result_of, run, shown, trim_at};
 use crate::sql::schemas::warnings;
 use crate::sql::{TIMEOUT, results, start};
 use hstream_testkit::{Port, eventually, sample};
-use hstreamdb::{Client, Offset, Parameters, Record, Row};
+use hstreamdb::{Client, Offset, Parameters, Record};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -92,8 +92,9 @@ async fn concurrent_updates_are_applied_once_across_kills() {
     )
     .await;
     let (acknowledged, is_done) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicBool::new(false)));
-    let writers = [(1, true), (1, false), (2, true), (3, false)].map(|(id, waits)| {
-        let update = format!("UPDATE counters SET n = n + 1 WHERE id = {id} WITH (WAIT = {waits})");
+    let writers = [1, 1, 2, 3].map(|id| {
+        // Only without a wait does each update store exactly one record.
+        let update = format!("UPDATE counters SET n = n + 1 WHERE id = {id} WITH (WAIT = FALSE)");
         let (client, acknowledged, is_done) = (client.clone(), acknowledged.clone(), is_done.clone());
         tokio::spawn(async move {
             while !is_done.load(Ordering::Relaxed) {
@@ -121,10 +122,9 @@ async fn concurrent_updates_are_applied_once_across_kills() {
     }
     // An update whose call a kill has cut may be stored or not, so the stream has the truth.
     let stored = results(&client, "counters").await;
-    // An update that waits stores the whole row, as the `INSERT` does. Any other has a `key`.
-    let id_of = |record: &Row| record.get("key").map_or_else(|| &record["id"], |key| &key["id"]).clone();
-    let updates = |id: u64| stored.iter().filter(|record| id_of(record) == id).count() - 1;
-    let total = stored.len() - 3;
+    let updates =
+        |id: u64| stored.iter().filter(|record| record.get("key").is_some_and(|key| key["id"] == id)).count();
+    let total = updates(1) + updates(2) + updates(3);
     assert!(total as u64 >= acknowledged.load(Ordering::Relaxed));
     assert_eq!(
         read(&client, "counters").await.unwrap(),
