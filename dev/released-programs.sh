@@ -44,7 +44,7 @@ export ERL_LIBS=$root/bindings-erlang/_build/default/lib
 # The Rust programs are compiled against the libraries that cargo has built, as those of the guides are.
 if [ -z "${HSTREAM_CARGO_MESSAGES:-}" ]; then
     export HSTREAM_CARGO_MESSAGES=$scratch/cargo-messages
-    dev/build.sh --workspace --lib --bins --examples --message-format=json-render-diagnostics >"$HSTREAM_CARGO_MESSAGES" || exit 1
+    dev/build.sh -p hstream-examples --bins --examples --message-format=json-render-diagnostics >"$HSTREAM_CARGO_MESSAGES" || exit 1
 fi
 rustc=(rustc --edition=2024 -Awarnings --out-dir "$released/target/debug")
 for crate in hstreamdb tokio serde chrono rust_decimal uuid prometheus opentelemetry{,_sdk,_stdout}; do
