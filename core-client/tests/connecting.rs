@@ -104,7 +104,8 @@ async fn on_silence_reads_fail_over_and_writes_have_an_unknown_outcome() {
     link.freeze();
 
     // The create call must not be retried, because its outcome is unknown.
-    let error = soon(client.create_stream("lost", StreamOptions::new())).await.unwrap_err();
+    let error =
+        soon(client.create_stream("lost", StreamOptions::new().if_not_exists(false))).await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::OutcomeUnknown);
     assert!(error.may_have_been_applied() && !error.is_retryable(), "{error:?}");
     assert_eq!(error.resource(), Some("lost"));

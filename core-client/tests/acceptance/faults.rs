@@ -18,6 +18,8 @@ enum Disruption {
 struct Program {
     link: Link,
     client: Client,
+    /// Its readers give up after an outage of one second.
+    impatient: Client,
     producer: Producer,
     /// Retries for two minutes.
     patient: Producer,
@@ -41,6 +43,7 @@ impl Program {
             .unwrap()
             .set("retry_max_ms", 50)
             .unwrap();
+        let impatient = soon(builder.clone().set("max_outage_ms", 1000).unwrap().connect()).await.unwrap();
         let client = soon(builder.connect()).await.unwrap();
         let producer = client.producer("s").delivery_timeout(Duration::from_millis(800));
         let producer = producer.batch_max_age(Duration::ZERO).build().await.unwrap();
@@ -59,7 +62,7 @@ impl Program {
         lasting.ack_batch(&batch).unwrap();
         let follower = client.stream_reader("s").timeout(Duration::from_millis(300)).open().await.unwrap();
         soon(follower.next_batch()).await.unwrap();
-        Program { link, client, producer, patient, consumer, lasting, follower }
+        Program { link, client, impatient, producer, patient, consumer, lasting, follower }
     }
 
     fn suffer(&self, trouble: Disruption) {
@@ -79,7 +82,7 @@ impl Program {
 
     /// Checks that every call returns and reports the outcome of appends correctly.
     async fn end(self, trouble: Disruption) {
-        let Program { link: _link, client, producer, patient, consumer, lasting, follower } = self;
+        let Program { link: _link, client, impatient, producer, patient, consumer, lasting, follower } = self;
         let appends = async {
             let one = producer.append(Record::raw("one")).await.unwrap();
             let many: RecordBatch =
@@ -117,8 +120,8 @@ impl Program {
             soon(client.list_streams()).await.unwrap_err();
             soon(client.list_shards("s")).await.unwrap_err();
             soon(client.create_stream("t", hstreamdb::StreamOptions::new())).await.unwrap_err();
-            soon(client.producer("s").build()).await.unwrap_err();
-            soon(client.shard_reader("s", 1).until(Offset::Latest).open()).await.unwrap_err();
+            soon(client.producer("s").delivery_timeout(Duration::from_secs(1)).build()).await.unwrap_err();
+            soon(impatient.shard_reader("s", 1).until(Offset::Latest).open()).await.unwrap_err();
         };
         let consumes = async {
             // The consumer gives up after one second, as configured.
