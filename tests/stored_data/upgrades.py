@@ -145,7 +145,9 @@ def a_repeated_statement_is_corrected_unless_that_loses_state(session: Session) 
     session.run(flags_view("rebuilt"))
     expect(lambda: session.view("rebuilt"), [{"k": "true", "n": 2}])
     session.trim("docs")
-    for sql in flags_view("kept"), flags_view("kept").replace(" FROM", ", COUNT(doc) AS m FROM"):
+    extended = flags_view("kept").replace(" FROM", ", COUNT(doc) AS m FROM")
+    assert_refused(session, [extended], "STATE = WARN")
+    for sql in flags_view("kept"), f"{extended} WITH (STATE = WARN)":
         reply = session.reply(sql)
         assert "the plan of an earlier release" in reply, reply
     session.run(INSERT_DOC)
