@@ -35,10 +35,7 @@ async def consume(address: str, via: str, stream: str, load: Workload) -> Jobs:
         else:
             await consumer.run_records(handle, concurrency=load.concurrency, on_error="stop")
 
-    clients = [
-        await hstreamdb.connect("hstream://" + via, host_mapping={address: via})
-        for _ in range(load.workers)
-    ]
+    clients = [await hstreamdb.connect("hstream://" + via, host_mapping={address: via}) for _ in range(load.workers)]
     admin, name = clients[0], "s" + uuid.uuid4().hex
     await admin.create_stream(name)
     await admin.create_subscription(
