@@ -82,6 +82,8 @@ for example in "$released"/{core-client/examples,examples/rust/src/bin}/*.rs "$p
     case $example in
     # The first needs certificates, and the release's script runs the others.
     */tls.rs | */bin/*) ;;
+    # Unlike the programs of the manual, it relies on a default of 1.0: a second `create_stream` fails.
+    */errors.rs) ;;
     */program.rs) check "Rust: program" "$released/target/debug/program" "$url" from-rust ;;
     *) check "Rust: $name" env HSTREAM_URL="$url" "$released/target/debug/$name" ;;
     esac

@@ -20,6 +20,8 @@ async fn swap_features(folder: &Path, features: &mut Value) {
     for (key, stored) in store.meta().list("query/def/").await.unwrap() {
         let mut query: Value = serde_json::from_slice(&stored.value).unwrap();
         std::mem::swap(&mut query["features"], features);
+        // When it writes a query with features, release 1.0 replaces the dialect with a mark.
+        query["dialect"] = json!(2);
         query.as_object_mut().unwrap().retain(|_, value| !value.is_null());
         store.meta().put(&key, query.to_string().into(), Expect::Any).await.unwrap();
     }
