@@ -39,7 +39,7 @@ class Form:
 
 _FORMS = [
     Form("directory", "0.1", "test"),
-    Form("directory-backup", "0.6-joins", "test"),
+    Form("directory-backup", "0.6-joins", "all"),
     Form("nats", "0.1", "system"),
     Form("postgresql", "0.7", "system"),
     Form("restored-directory", "0.6-joins", "all"),
