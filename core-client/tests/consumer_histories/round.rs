@@ -234,8 +234,10 @@ impl Round<'_> {
 
     /// Waits until the lag is 0 or the handlers make no more progress. Returns the lag.
     async fn drain(&self) -> Result<u64> {
-        let (began, patience) =
-            (self.history.now(), self.plan.subscription.ack_timeout + LEASE + self.plan.longest_wait());
+        let began = self.history.now();
+        let (_, longest_backoff) = self.plan.subscription.nack_backoff(u32::MAX);
+        let longest_wait = self.plan.longest_wait().max(longest_backoff.mul_f64(1.25));
+        let patience = self.plan.subscription.ack_timeout + LEASE + longest_wait;
         loop {
             sleep(ms(2000)).await;
             let quiet = self.history.now() - self.history.last_progress().max(began);
