@@ -38,14 +38,13 @@ pub(super) fn options<T>(request: &Request<T>) -> Options {
 /// The header [`EDITION`] has another value than the accepted one.
 pub(super) fn settings<T>(node: &Access, request: &Request<T>) -> Result<Settings, ServerError> {
     let keys = request.metadata();
-    let dialect = default_dialect(node, keys);
     // The first node has written its defaults into the request.
     if is_forwarded(keys) {
-        return Ok(Settings::new(dialect));
+        return Ok(Settings::new(default_dialect(node, keys)));
     }
     check_header(keys.get(EDITION).map(|year| year.as_bytes()))
         .map_err(|why| ServerError::plain(Code::InvalidArgument, why))?;
-    Ok(Settings::of_client(dialect))
+    Ok(Settings::of_client(default_dialect(node, keys)))
 }
 
 /// Checks the value of the header [`EDITION`], which has no effect.

@@ -47,7 +47,7 @@ fn the_server_names_versions_only_to_store_choose_and_report_them() {
         "query::definitions::versions",
         "query::definitions::versions::fields",
     ];
-    let choose = ["config", "program", "query::planning::dialects", "routing::forwarded_identity"];
+    let choose = ["config", "query::planning::dialects", "routing::forwarded_identity"];
     let report = ["http::rest::queries", "operations::query", "statement::catalog"];
     assert_versions_only_in("../../src", &[&store[..], &choose, &report].concat());
 }
