@@ -5,13 +5,17 @@ use std::time::Duration;
 
 /// Parses one or more numbers with units.
 ///
-/// The units are those of [`humantime`]: `ms`, `s`, `m`, `h`, `d`, `w`, `M` (months), `y` and their long forms.
-/// They are case-sensitive.
+/// The units are those of [`humantime`]: `ms`, `s`, `m`, `h`, `d`, `w`, `months`, `y` and their long forms. They
+/// are case-sensitive. Its `M` for months is refused, because people also write it for minutes.
 ///
 /// # Errors
 /// A message with the reason and valid examples.
 pub fn parse(text: &str) -> Result<Duration, String> {
     let text = text.trim();
+    let mut units = text.split(|character: char| !character.is_alphabetic());
+    if units.any(|unit| unit == "M") {
+        return Err(format!("{} is ambiguous; instead of M, write m for minutes, or months", quoted(text)));
+    }
     humantime::parse_duration(text)
         .map_err(|error| format!("{} is not a time span such as 90s, 10m, 2h or 7d: {error}", quoted(text)))
 }
@@ -47,7 +51,7 @@ mod tests {
         (" 7d ", 604_800_000),
         ("7 days", 604_800_000),
         ("1w", 604_800_000),
-        ("1M", 2_630_016_000),
+        ("1month", 2_630_016_000),
         ("1y", 31_557_600_000),
     ];
 
@@ -69,9 +73,16 @@ mod tests {
     }
 
     #[test]
+    fn a_capital_m_is_refused() {
+        for text in ["5M", "1h30M", "1H 30M", "1y 2 M 3d"] {
+            assert!(parse(text).unwrap_err().contains("write m for minutes, or months"), "{text:?}");
+        }
+    }
+
+    #[test]
     fn other_texts_are_refused_with_examples() {
         for text in
-            ["", " ", "10", "h", "-1s", "+1s", "10 parsecs", "1,5h", "1H 30M", "99999999999999999999s"]
+            ["", " ", "10", "h", "-1s", "+1s", "10 parsecs", "1,5h", "1H 30m", "99999999999999999999s"]
         {
             let refused = parse(text).unwrap_err();
             assert!(refused.contains("such as 90s"), "{text:?}: {refused}");
