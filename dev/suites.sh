@@ -63,14 +63,16 @@ beside() {
         suite_timeout=90m
         renice -n 19 -p "$BASHPID" >/dev/null
         "$1"
+        # The shell would add the processor time of this process to the suite during which it ends.
+        until [ -f "$scratch/last-suite-ended" ]; do sleep 1; done
     ) >>"$scratch/beside" 2>&1 &
 }
 
 wait_for_suites_beside() {
     if [ -f "$scratch/beside" ]; then
+        touch "$scratch/last-suite-ended"
         wait
         cat "$scratch/beside"
-        rm "$scratch/beside"
     fi
 }
 
