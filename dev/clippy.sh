@@ -3,4 +3,6 @@
 arguments=("$@")
 # No test runs a benchmark, so its code is not generated.
 if [[ $* = *" "*/benches/*.rs" "* ]]; then arguments=("${@/#--emit=dep-info,link/--emit=dep-info,metadata}"); fi
+# The tests start thousands of programs. At a fixed address, the server need not apply half a million relocations first.
+if [[ $* = *" --test "* || $* = *" --crate-type bin "* ]]; then arguments+=(-C relocation-model=static); fi
 exec clippy-driver "${arguments[@]}" -D warnings

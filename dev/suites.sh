@@ -2,8 +2,9 @@
 # Runs the suites of dev/test.sh, and reports their counts and times.
 
 scratch=$(mktemp -d)
+in_memory=""
 # `timeout` passes the signal on to all that it has started.
-trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$scratch"' EXIT
+trap 'kill $(jobs -p) 2>/dev/null; rm -rf "$scratch" $in_memory' EXIT
 trap 'exit 130' INT TERM
 logs=target/test-logs/${1:-}
 mkdir -p "$logs"
@@ -55,25 +56,36 @@ suite() {
     count "$name" "$passed" "$failed" "$skipped"
 }
 
-# beside FUNCTION: starts suites that get only the processor time that the others leave unused. So their results must not depend on
-# the real clock. Call `wait_for_suites_beside` before the report.
+# The tests write about 9 GB with many syncs, so a slow disk would decide their time, and make their appends time out.
+# `make test-all` uses the disk, and so does any command if TMPDIR is set or /dev/shm is small.
+keep_temporary_files_in_memory() {
+    local free
+    free=$(findmnt --noheadings --bytes --output AVAIL --options nonoexec --mountpoint /dev/shm | tail -n 1)
+    if [ -n "${TMPDIR:-}" ] || [ "${free:-0}" -lt $((8 << 30)) ]; then return; fi
+    in_memory=$(mktemp -d /dev/shm/XXXX)
+    # PostgreSQL runs as another user if the tests run as root.
+    chmod 1777 "$in_memory"
+    export TMPDIR=$in_memory
+}
+
+# beside FUNCTION: starts work that gets only the processor time that the suites leave unused. So its results must not depend on
+# the real clock. Call `wait_for_work_beside` before the report.
 beside() {
     (
         trap 'kill $(jobs -p) 2>/dev/null' EXIT
         suite_timeout=90m
-        renice -n 19 -p "$BASHPID" >/dev/null
+        chrt --idle --pid 0 "$BASHPID"
         "$1"
         # The shell would add the processor time of this process to the suite during which it ends.
         until [ -f "$scratch/last-suite-ended" ]; do sleep 1; done
-    ) >>"$scratch/beside" 2>&1 &
+    ) >"$scratch/beside" 2>&1 &
 }
 
-wait_for_suites_beside() {
-    if [ -f "$scratch/beside" ]; then
-        touch "$scratch/last-suite-ended"
-        wait
-        cat "$scratch/beside"
-    fi
+wait_for_work_beside() {
+    touch "$scratch/last-suite-ended"
+    wait
+    if [ -f "$scratch/beside" ]; then cat "$scratch/beside"; fi
+    rm -f "$scratch/beside" "$scratch/last-suite-ended"
 }
 
 # Prints the summary, and fails if a test has failed.

@@ -154,13 +154,19 @@ part_conformance() {
     suite conformance-nginx target/debug/conformance --nginx --languages "raw,$(size rust "$languages")"
 }
 
+# default_suites SUFFIX WRAPPER...
+default_suites() {
+    default_cargo_suites "$1" "$default_tests" "${@:2}"
+    default_program_suites "$@"
+}
+
 # Looks for races in the tests of `make test`, at their usual sizes.
 part_repeats() {
     local suite_timeout=5h usual_size=(env -u HSTREAM_TEST_ALL) core
     core=$(python3 -c 'import os; print(min(os.sched_getaffinity(0)))')
     build test
-    default_suites -on-one-core "$default_tests" "${usual_size[@]}" taskset --cpu-list "$core"
-    default_suites -under-load "$default_tests" "${usual_size[@]}" python3 -B dev/repeats/load.py
+    default_suites -on-one-core "${usual_size[@]}" taskset --cpu-list "$core"
+    default_suites -under-load "${usual_size[@]}" python3 -B dev/repeats/load.py
     suite short "${usual_size[@]}" python3 -B dev/repeats/short.py "$HSTREAM_TEST_TIMES" "$(size 200 1000)"
 }
 

@@ -17,8 +17,10 @@ export HSTREAM_PUBLISHED_DESCRIPTOR=$PWD/.setup/published/hstreamdb-api-0.6.1.bi
 export ERL_FLAGS="+sbwt none +sbwtdcpu none +sbwtdio none ${ERL_FLAGS:-}"
 languages=rust,python,node,erlang
 
-# cargo-nextest would otherwise build the examples later.
-targets=(--lib --bins --tests --examples)
+# The examples bring the libraries that the guides use.
+programs=(--lib --bins --examples)
+test_programs=(--tests)
+with_lint=""
 
 give_up() {
     count "$1" 0 1 0
@@ -26,16 +28,23 @@ give_up() {
     exit 1
 }
 
-# set_up COMMAND...: installs the tools of each command.
-set_up() {
+install_tools() {
     local command
-    for command in "$@"; do
-        timed "setup-$command" dev/setup.sh "$command" || give_up setup
-    done
+    # Installing mostly waits, so the build starts beside it. `compile` reports its errors later.
+    timeout 2h dev/build.sh >/dev/null 2>&1 &
+    for command in "$@"; do dev/setup.sh "$command" || return; done
+    echo "Compiling the dependencies and the core client."
+    wait "$!" || true
 }
 
+# set_up COMMAND...: installs the tools of each command.
+set_up() {
+    timed setting-up install_tools "$@" || give_up setup
+}
+
+# compile TARGET...
 compile() {
-    dev/build.sh --workspace "${targets[@]}" --message-format=json-render-diagnostics >"$HSTREAM_CARGO_MESSAGES"
+    dev/build.sh --workspace "$@" --message-format=json-render-diagnostics >"$HSTREAM_CARGO_MESSAGES"
 }
 
 install_packages() {
@@ -48,15 +57,23 @@ install_packages() {
 
 # build [COMMAND]: compiles everything, and installs the packages with the libraries that the command's tests use.
 build() {
-    timed compiling compile || give_up build
-    touch "$scratch/compiled"
+    timed compiling compile "${programs[@]}" "${test_programs[@]}" || give_up build
     if [ $# -gt 0 ]; then timed installing install_packages "$1" || give_up build; fi
+}
+
+compile_test_programs() {
+    timed compiling-tests logged "$logs/compiling-tests.log" dev/build.sh -q --workspace "${programs[@]}" "${test_programs[@]}" &&
+        touch "$scratch/compiled"
+    cat "$logs/compiling-tests.log"
 }
 
 # A second compilation wastes minutes, and replaces programs while tests run them.
 check_nothing_was_recompiled() {
     local crates
-    crates=$(find target/debug/.fingerprint -name invoked.timestamp -newer "$scratch/compiled" -printf '%h\n')
+    crates=$(
+        find target/debug/hstream-server -newer "$HSTREAM_CARGO_MESSAGES"
+        find target/debug/.fingerprint -name invoked.timestamp -newer "$scratch/compiled" -printf '%h\n'
+    )
     [ -n "$crates" ] || return 0
     printf '\nCargo compiled again after the build, because a source changed or a suite selects other features:\n%s\n' "$crates"
     count build 0 1 0
@@ -67,15 +84,14 @@ rust_suite() {
     suite "$1" dev/rust-tests.sh "$@"
 }
 
-# default_suites SUFFIX FILTER [WRAPPER...]: the suites of `make test`, each with the suffix in its name, and started by the wrapper.
-# The filter selects the Rust tests.
-default_suites() {
-    local suffix=$1 filter=$2 language
-    shift 2
-    # A test that needs one of these belongs to `make test-system`. It must fail here even if they are installed.
-    local -x HSTREAM_NATS_SERVER=/only/in/make-test-system HSTREAM_POSTGRES_BIN=/only/in/make-test-system
-    suite "rust$suffix" "$@" dev/rust-tests.sh rust "$filter"
-    suite "doctests$suffix" "$@" cargo test -q --locked --doc
+# A test that needs one of these belongs to `make test-system`. It must fail in `make test` even if they are installed.
+without_servers=(env HSTREAM_NATS_SERVER=/only/in/make-test-system HSTREAM_POSTGRES_BIN=/only/in/make-test-system)
+
+# default_program_suites SUFFIX [WRAPPER...]: the suites of `make test` that only run programs and packages. Each has the suffix in
+# its name, and is started by the wrapper.
+default_program_suites() {
+    local suffix=$1 language
+    set -- "${without_servers[@]}" "${@:2}"
     for language in python node erlang; do
         suite "$language$suffix" "$@" "bindings-$language/test.sh"
     done
@@ -85,10 +101,16 @@ default_suites() {
     suite "stored-data$suffix" "$@" tests/stored_data/test.sh
 }
 
-system_suites() {
+# default_cargo_suites SUFFIX FILTER [WRAPPER...]: the other suites of `make test`. The filter selects the Rust tests.
+default_cargo_suites() {
+    local suffix=$1 filter=$2
+    set -- "${without_servers[@]}" "${@:3}"
+    suite "doctests$suffix" "$@" cargo test -q --locked --doc
+    suite "rust$suffix" "$@" dev/rust-tests.sh rust "$filter"
+}
+
+system_program_suites() {
     local language
-    rust_suite rust-system "$system_tests"
-    HSTREAM_TEST_STORE=nats rust_suite jetstream "$store_tests"
     suite conformance-system target/debug/conformance --target test-system --languages rust
     suite failover target/debug/failover --languages "$languages" --seconds 25 --faults kill
     suite failover-jetstream target/debug/failover-jetstream --rounds 3
@@ -106,32 +128,54 @@ system_suites() {
     suite helm dev/helm.sh
 }
 
+system_cargo_suites() {
+    rust_suite rust-system "$system_tests"
+    HSTREAM_TEST_STORE=nats rust_suite jetstream "$store_tests"
+}
+
 clockless_suites() {
     if [ -n "$with_lint" ]; then suite lint dev/lint.sh without-clippy; fi
     NEXTEST_PROFILE=beside rust_suite rust-clockless "$clockless_tests"
 }
 
+# run_suites COMMAND: runs the groups that `with_default` and `with_system` select. Suites on the real clock leave a quarter of the
+# processor time unused. It goes to the build of the Rust tests, and then to the suites without a real clock.
+run_suites() {
+    set_up ${with_lint:+lint} "$1"
+    timed compiling compile "${programs[@]}" || give_up build
+    timed installing install_packages "$1" || give_up build
+    keep_temporary_files_in_memory
+
+    beside compile_test_programs
+    if [ -n "$with_default" ]; then default_program_suites ""; fi
+    if [ -n "$with_system" ]; then system_program_suites; fi
+    wait_for_work_beside
+    [ -f "$scratch/compiled" ] || give_up build
+
+    if [ -n "$with_default" ]; then
+        beside clockless_suites
+        default_cargo_suites "" "$default_tests - $clockless_tests"
+    fi
+    if [ -n "$with_system" ]; then system_cargo_suites; fi
+    wait_for_work_beside
+    check_nothing_was_recompiled
+}
+
 # run_test [lint] [system]: with these, it also does the work of `make lint` and `make test-system`, in the same build.
 run_test() {
-    local command=test with_lint="" addition
+    local command=test with_default=1 with_system="" addition
     for addition in "$@"; do
         case $addition in
         lint) with_lint=1 ;;
-        system) command=test-system ;;
+        system) command=test-system with_system=1 ;;
         *) usage ;;
         esac
     done
-    set_up ${with_lint:+lint} "$command"
     if [ -n "$with_lint" ]; then
         export RUSTC_WORKSPACE_WRAPPER=$PWD/dev/clippy.sh
-        targets+=(--bench '*')
+        test_programs+=(--bench '*')
     fi
-    build "$command"
-    beside clockless_suites
-    default_suites "" "$default_tests - $clockless_tests"
-    if [ "$command" = test-system ]; then system_suites; fi
-    wait_for_suites_beside
-    check_nothing_was_recompiled
+    run_suites "$command"
 }
 
 run_test_sql() {
@@ -141,10 +185,8 @@ run_test_sql() {
 }
 
 run_test_system() {
-    set_up test-system
-    build test-system
-    system_suites
-    check_nothing_was_recompiled
+    local with_default="" with_system=1
+    run_suites test-system
 }
 
 usage() {

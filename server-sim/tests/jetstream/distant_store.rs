@@ -1,7 +1,6 @@
 //! Tests of a node that restarts after a crash, with NATS far away.
 
 use crate::support::*;
-use futures::future::join_all;
 use hstream_testkit::nats::{Nats, NatsOptions};
 use hstream_testkit::{Flow, Link, ServerOptions, ServerProcess, Store, Way};
 use hstreamdb::{Offset, StartFrom, SubscriptionOptions};
@@ -70,12 +69,10 @@ async fn readers_and_consumers_need_far_fewer_round_trips_than_there_are_shards(
     let site = Site::start().await;
     let mut raw = connect(site.node.port()).await;
     for stream in ["read", "consumed"] {
-        let shards = create(&mut raw, stream, SHARDS).await;
-        join_all(shards.into_iter().map(|shard| {
-            let mut raw = raw.clone();
-            async move { append(&mut raw, shard, "x").await }
-        }))
-        .await;
+        // One at a time: on a slow disk, an append would time out behind the syncs of all others.
+        for shard in create(&mut raw, stream, SHARDS).await {
+            append(&mut raw, shard, "x").await;
+        }
     }
     let site = site.crash_and_restart().await;
     let client = hstreamdb::Client::connect(&site.node.url()).await.unwrap();

@@ -133,8 +133,7 @@ impl Ledger {
             let context = format!("shard {shard}, {context}");
             let found =
                 answered(|| read(node, shard)).await.unwrap_or_else(|error| panic!("{context}: {error}"));
-            let found_texts: Vec<_> =
-                found.iter().map(|batch| (batch.lsn, text(&batch.bytes).trim_end().to_owned())).collect();
+            let found_texts: Vec<_> = found.iter().map(|batch| (batch.lsn, unpadded(&batch.bytes))).collect();
             assert_eq!(found_texts, entry.batches, "{context}");
             assert_eq!(log.stamps_lost_ms(shard), None, "{context}");
             for (index, batch) in found.iter().enumerate().step_by(3) {
@@ -188,6 +187,15 @@ async fn read(node: &JetStreamStore, shard: ShardId) -> Result<Vec<StoredBatch>>
         from = chunk.next;
         batches.extend(chunk.batches);
     }
+}
+
+/// Returns the text of a batch. `trim_end` would take seconds for each check in a debug build.
+fn unpadded(batch: &[u8]) -> String {
+    let text_length = batch.iter().position(|&byte| byte == b'>').expect("the end of the text") + 1;
+    let (text, padding) = batch.split_at(text_length);
+    let text = String::from_utf8_lossy(text).into_owned();
+    assert!(padding == b" ".repeat(padding.len()), "the padding of {text} has changed");
+    text
 }
 
 /// Keeps appending, trimming, deleting and expiring beside the ledger's shards, in their lane. Errors are ignored.
