@@ -51,7 +51,8 @@ impl Cluster {
             };
             tries = tries.saturating_add(error.tries());
             // An attempt that the deadline has cut short does not show the cause.
-            if cause.is_none() || error.kind() != ErrorKind::Timeout {
+            let is_cut_short = error.kind() == ErrorKind::Timeout || Instant::now() >= end;
+            if cause.is_none() || !is_cut_short {
                 cause = Some(error);
             }
             let delay = delays.next().unwrap_or_default();
@@ -73,5 +74,29 @@ fn is_outage(error: &Error) -> bool {
         // The second is a failure of the token provider.
         ErrorKind::Unavailable | ErrorKind::Unauthenticated => error.is_retryable(),
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::Client;
+    use std::cell::Cell;
+
+    #[tokio::test(start_paused = true)]
+    async fn an_attempt_that_ends_at_the_deadline_does_not_replace_the_cause() {
+        let client = Client::builder().url("hstream://127.0.0.1:1").unconnected().unwrap();
+        let end = Instant::now() + Duration::from_secs(60);
+        let is_first = Cell::new(true);
+        let open = || async {
+            let error = Error::new(ErrorKind::Unavailable, "get stream");
+            if is_first.replace(false) {
+                return Err::<(), _>(error.with_message("connection refused"));
+            }
+            tokio::time::sleep_until(end).await;
+            Err(error.with_message("no connection in time"))
+        };
+        let outcome = client.cluster.retry_through_outage("open reader", end, None, open).await;
+        assert_eq!(outcome.unwrap().unwrap_err().message(), "connection refused");
     }
 }
