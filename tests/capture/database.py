@@ -21,7 +21,8 @@ class Database:
     def __init__(self, folder: str, settings: list[str]) -> None:
         self.port = free_port()
         self._data = f"{folder}/data"
-        self._settings = ["wal_level=logical", "unix_socket_directories=", *settings]
+        # Without mmap, a killed server would leave its segments in /dev/shm.
+        self._settings = ["wal_level=logical", "unix_socket_directories=", "dynamic_shared_memory_type=mmap", *settings]
         self._options: dict[str, Any] = {"cwd": folder, "stdout": subprocess.DEVNULL}
         # PostgreSQL refuses to run as root.
         if os.geteuid() == 0:

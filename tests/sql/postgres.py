@@ -85,7 +85,8 @@ def serving(*settings: str, host: str = "", port: int = 5432) -> Iterator[list[s
         data = ["-D", f"{folder}/data"]
         create = ["-U", "tester", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync"]
         subprocess.run([program("initdb"), *data, *create], check=True, **options)
-        settings = ("fsync=off", "timezone=UTC", "jit=off", *settings)
+        # Without mmap, a killed server would leave its segments in /dev/shm.
+        settings = ("fsync=off", "timezone=UTC", "jit=off", "dynamic_shared_memory_type=mmap", *settings)
         serve = ["-h", host, "-k", folder, "-p", str(port), *(f"--{setting}" for setting in settings)]
         address = ["-h", folder, "-p", str(port), "-U", "tester", "-d", "postgres"]
         with subprocess.Popen([program("postgres"), *data, *serve], stderr=subprocess.DEVNULL, **options) as server:

@@ -217,6 +217,8 @@ fn command(program: &str, folder: &Path) -> Result<Command> {
 fn launch(folder: &Path, port: u16, settings: &[String]) -> Result<Child> {
     let mut server = command("postgres", folder)?;
     server.args(["-h", "127.0.0.1", "-p", &port.to_string(), "-c", "fsync=off"]).arg("-k").arg(folder);
+    // A killed server would leave its segments in /dev/shm.
+    server.args(["-c", "dynamic_shared_memory_type=mmap"]);
     for setting in settings {
         server.args(["-c", setting]);
     }
