@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
 # Runs the preceding release beside this tree: its nodes in one cluster with new ones, and then dev/released-programs.sh.
 #
-# The release is built once, below .setup/, with the dependencies that the workspace has built already. An argument selects the tests
-# of nodes whose names contain it, and omits the programs. The last line is `upgrade: N passed, N failed`.
+# The release is built once, below .setup/. An argument selects the tests of nodes whose names contain it, and omits the
+# programs. The last line is `upgrade: N passed, N failed`.
 set -uo pipefail
 cd "$(dirname "$0")/.." || exit 1
 
