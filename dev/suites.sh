@@ -56,7 +56,7 @@ suite() {
     count "$name" "$passed" "$failed" "$skipped"
 }
 
-# The tests write about 9 GB with many syncs, so a slow disk would decide their time, and make their appends time out.
+# The tests write gigabytes with many syncs, so their time would depend on the disk.
 # `make test-all` uses the disk, and so does any command if TMPDIR is set or /dev/shm is small.
 keep_temporary_files_in_memory() {
     local free

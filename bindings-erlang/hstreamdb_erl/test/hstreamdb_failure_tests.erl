@@ -93,7 +93,7 @@ linked(Url) ->
         (#{payload := <<"a">>}) -> gen_server:call(spawn_link(Crash), order, infinity);
         (_) -> {error, marker}
     end),
-    ?assertMatch([{<<"a">>, <<"error:no_stock, in gen_server:call/3">>}, {<<"marker">>, _}], dead_letters(Queue, 2)),
+    ?assertEqual([{<<"a">>, <<"error:no_stock, in gen_server:call/3">>}, {<<"marker">>, <<"marker">>}], dead_letters(Queue, 2)),
     hstreamdb_server:eventually(fun() -> logged("marker") =/= [] end),
     ?assertMatch([_], logged("no_stock")),
     ok = logger:remove_handler(linked),

@@ -49,7 +49,7 @@ calls(Url) ->
         Again()
     end),
     Small = fun() -> [{ok, _} = hstreamdb:append(Producer, "k", "x") || _ <- lists:seq(1, 10)] end,
-    ?assertMatch(Held when Held =< ?LONGEST_MS, shortest(Small, ?TRIES)),
+    ?assertMatch(Held when Held =< ?LONGEST_MS, shortest(Small, 3)),
     unlink(Busy),
     exit(Busy, kill),
     ok = hstreamdb:close(Client).
