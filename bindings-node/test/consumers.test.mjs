@@ -53,7 +53,7 @@ test('handlers get every batch, several at a time, and acknowledge by returning'
       together -= 1
       if (seen.length === 6) void consumer.stop()
     },
-    { concurrency: 4, ordered: false },
+    { concurrency: 4 },
   )
   await run
   await consumer.stop()

@@ -57,7 +57,7 @@ async function ownQueue(t, payloads, options) {
 
 for (const [strictOrder, options] of [
   [false, {}],
-  [true, { concurrency: 4, ordered: false }],
+  [true, { concurrency: 4 }],
 ]) {
   test(`a restart of the server repeats no record: ${JSON.stringify({ strictOrder, ...options })}`, async (t) => {
     const { server, own } = await ownQueue(t, texts(100), { strictOrder })

@@ -11,8 +11,8 @@ const numberOf = ({ payload }) => Number(String(payload))
 const ascending = (list) => list.toSorted((one, other) => one - other)
 
 /** Appends the numbers below `count` in bulk, with `keys` different keys. */
-async function jobs(name, count, keys) {
-  await queue(name)
+async function jobs(name, count, keys, options) {
+  await queue(name, [], options)
   const producer = await client.producer(name)
   await producer.appendMany(
     numbers(count).map(String),
@@ -22,19 +22,16 @@ async function jobs(name, count, keys) {
 }
 
 for (const [name, options] of [
-  ['unordered', { ordered: false }],
-  ['by-key', { orderBy: 'key' }],
+  ['unordered', { order: 'none' }],
+  ['by-key', {}],
 ]) {
   test(`all handlers work on one appended batch: ${name}`, async () => {
-    await jobs(name, 40, 40)
+    await jobs(name, 40, 40, options)
     const consumer = await client.consumer(name)
     const started = []
     let release
     const released = new Promise((resolve) => (release = resolve))
-    const run = consumer.runRecords((record) => (started.push(numberOf(record)), released), {
-      concurrency: 20,
-      ...options,
-    })
+    const run = consumer.runRecords((record) => (started.push(numberOf(record)), released), { concurrency: 20 })
     await until(() => started.length >= 20)
     await sleep(50)
     assert.deepEqual(ascending(started), numbers(20))
@@ -46,11 +43,11 @@ for (const [name, options] of [
 }
 
 test('concurrent calls begin in the order of their records', async () => {
-  await jobs('begun', 200, 1)
+  await jobs('begun', 200, 1, { order: 'none' })
   const consumer = await client.consumer('begun')
   const begun = []
   const handler = async (record) => begun.push(numberOf(record)) === 200 && consumer.stop()
-  await consumer.runRecords(handler, { concurrency: 8, ordered: false })
+  await consumer.runRecords(handler, { concurrency: 8 })
   assert.deepEqual(begun, numbers(200))
 })
 
@@ -73,12 +70,11 @@ function tracker() {
   return { seen, handle, assertOrder }
 }
 
-test('orderBy key keeps the order of each key, and needs runRecords', async () => {
+test('concurrent handlers keep the order of each key', async () => {
   await jobs('keys', 120, 6)
   const consumer = await client.consumer('keys')
   const { seen, handle, assertOrder } = tracker()
-  await assert.rejects(consumer.run(handle, { orderBy: 'key' }), { name: 'InvalidArgumentError' })
-  const run = consumer.runRecords(handle, { concurrency: 8, orderBy: 'key' })
+  const run = consumer.runRecords(handle, { concurrency: 8 })
   await until(() => seen.count === 120)
   await Promise.all([consumer.stop(), run])
   assertOrder(120, 6)

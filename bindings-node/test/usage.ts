@@ -103,7 +103,7 @@ export async function managing(client: HStreamClient): Promise<void> {
 
 export async function queueing(client: HStreamClient): Promise<void> {
   const consumer = await client.consumer('sub', { leaseMs: 10_000, autoExtendMs: 60_000 })
-  await consumer.runRecords((record) => record.postpone(1000), { concurrency: 8, orderBy: 'key' })
+  await consumer.runRecords((record) => record.postpone(1000), { concurrency: 8 })
   for await (const batch of consumer) {
     batch.extend()
     consumer.extend(batch.ids)

@@ -414,7 +414,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Changes the settings of a subscription, also while consumers run. The arguments are the options of
    * `createSubscription`, and an omitted one stays unchanged. A `maxDeliveries` of 0 removes the limit, and
    * also the dead-letter stream unless the call names one. A `backoffBaseMs` of 0 removes the back-off. If one
-   * argument is invalid, nothing changes. `shared` and `strictOrder` change only while no consumer is attached.
+   * argument is invalid, nothing changes. The sharing and the order change only while no consumer is attached.
    * With `backoffOnLostWorker`, a record that was running at two lost workers waits for the back-off.
    * A `maxUnackedRecords` of 0 pauses delivery, and `resume` restores the limit from before the pause.
    *
@@ -435,6 +435,7 @@ export abstract class Calls extends Emitter<ClientEvents> {
       holdRecords?: boolean | undefined
       backoffOnLostWorker?: boolean | undefined
       shared?: boolean | undefined
+      order?: 'key' | 'none' | undefined
       strictOrder?: boolean | undefined
       resume?: boolean | undefined
     } & CallOptions,

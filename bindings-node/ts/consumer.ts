@@ -181,8 +181,8 @@ export class Consumer<T = unknown>
    * Calls `handler` for every record and acknowledges the record when the handler succeeds. This is the recommended way
    * to process a subscription.
    *
-   * The options and the result are those of `run`. Concurrent handlers share a batch, as far as `ordered` and `orderBy`
-   * allow.
+   * The options and the result are those of `run`. Concurrent handlers share a batch, as far as the order of keys
+   * allows.
    *
    * A record that the codec refuses does not reach the handler. It is not retried, and `onError` applies.
    */

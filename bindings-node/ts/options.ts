@@ -53,7 +53,7 @@ export interface ClientOptions {
   silenceTimeoutMs?: number | undefined
   /** Tuning. If a node with consumers or readers sends no data for this long, the client sends it a liveness probe. There is one probe per node, regardless of the number of consumers. 0: only `probeIntervalMs` applies. Unit: milliseconds. Default: 2000. */
   nodeCheckIntervalMs?: number | undefined
-  /** Tuning. Attempts per call, including the first. 1: no retries. Default: 5. */
+  /** Tuning. Attempts per call, including the first. 1: no retries. Default: 5, and further ones until `totalTimeoutMs` while no server is available. */
   retryMaxAttempts?: number | undefined
   /** Tuning. Initial back-off before a retry. It doubles with each further retry. The actual delay is random, between half and all of the back-off. Unit: milliseconds. Default: 100. */
   retryBaseMs?: number | undefined
@@ -101,13 +101,15 @@ export interface SubscriptionOptions {
   backoffBaseMs?: number | undefined
   /** Maximum delay before a redelivery. It needs `backoffBaseMs`, and must not be less. 0: 10 minutes, or `backoffBaseMs` if that is longer. Unit: milliseconds. Default: 0. */
   backoffMaxMs?: number | undefined
-  /** Deliver a record only when all earlier records of its key are acknowledged or dead-lettered, so that no record overtakes a failed one. Records without a key share one key. Requires server support. Default: false. */
+  /** key: a record starts only when the earlier records of its key are settled, or ahead of it in the same batch or loop. none: records wait for no other, and all handlers run at once. The default is key, or none on a shared subscription. Any other value requires server support. */
+  order?: 'key' | 'none' | undefined
+  /** Set the order to key for all consumers, including upstream's. Requires server support. Default: false. */
   strictOrder?: boolean | undefined
-  /** Let all consumers share every shard, instead of assigning each shard to one consumer. Records then run in no order, or with `strictOrder` in order per key. Requires server support. Default: false. */
+  /** Let all consumers share every shard, instead of assigning each shard to one consumer. Records then run in no order, unless the order is key. Requires server support. Default: false. */
   shared?: boolean | undefined
   /** Keep the stream's records until the subscription has acknowledged them, beyond the retention time and the size limit. A trim of held records needs force. Requires server support, and the right to manage the stream. Default: false. */
   holdRecords?: boolean | undefined
-  /** Succeed if the subscription exists, and leave it unchanged. If its stream, or a given `strictOrder` or shared, differs, the call fails. If another given option differs, the client logs a warning. Default: true. */
+  /** Succeed if the subscription exists, and leave it unchanged. If its stream, or a given order or sharing, differs, the call fails. If another given option differs, the client logs a warning. Default: true. */
   ifNotExists?: boolean | undefined
   /** Tuning. Maximum number of delivered, unacknowledged records across all consumers. The server splits larger batches. 0: nothing is delivered. Unit: records. Default: 10000. */
   maxUnackedRecords?: number | undefined
@@ -195,10 +197,6 @@ export interface ConsumerOptions {
 export interface HandlerOptions {
   /** Maximum number of handlers that run concurrently. Unit: handlers. Default: 1. */
   concurrency?: number | undefined
-  /** Handle the records of each shard, or of each key, in order and one at a time, even with concurrent handlers. Default: true. */
-  ordered?: boolean | undefined
-  /** The records that ordered handlers process one at a time. key needs a per-record handler. A shared subscription has no order by shard. auto: key for concurrent per-record handlers on an unshared subscription, otherwise shard. Default: auto. */
-  orderBy?: 'shard' | 'key' | 'auto' | undefined
   /** Maximum number of records in a call of a batch handler, however they were appended. 0: the consumer's option of this name applies. Unit: records. Default: 0. */
   batchMaxRecords?: number | undefined
   /** Maximum size of the keys and payloads in a call of a batch handler. 0: the consumer's option of this name applies. Unit: bytes. Default: 0. */
@@ -207,8 +205,6 @@ export interface HandlerOptions {
   batchMaxWaitMs?: number | undefined
   /** Number of retries after the handler fails for a batch or record. Default: 0. */
   retries?: number | undefined
-  /** How long a failed record keeps its place in its key before it is nacked. It is retried meanwhile, and handlers continue with other keys. It needs an ordered record handler whose `onError` is nack, on a subscription that is neither shared nor strict. 0: later records of its key overtake it at once. Unit: milliseconds. Default: 120000. */
-  holdKeyMs?: number | undefined
   /** Action after the last retry fails. skip: leave the records unacknowledged, so that the server redelivers them after the ack timeout; acknowledge: acknowledge them; stop: stop the consumer; nack: have them redelivered after the subscription's back-off; reject: move them to the dead-letter stream, with the error as the reason. On a job queue, the default for an invalid record is reject. Default: nack. */
   onError?: 'skip' | 'acknowledge' | 'stop' | 'nack' | 'reject' | undefined
   /** Time limit of each call of the handler, from when its code begins. The handler is then cancelled, and retries apply as after an error. 0: no limit. Unit: milliseconds. Default: 0. */

@@ -226,7 +226,9 @@ export interface SubscriptionPolicy {
   backoffBaseMs: number
   /** Maximum milliseconds before a redelivery, or 0 for the default. */
   backoffMaxMs: number
-  /** Whether a record waits until all earlier records of its key are acknowledged or dead-lettered. */
+  /** Whether a record waits for the earlier records of its key. */
+  order: 'key' | 'none'
+  /** Whether that order also applies if the subscription is shared, and to upstream's consumers. */
   strictOrder: boolean
   /** Whether all consumers share every shard. */
   shared: boolean
@@ -383,6 +385,10 @@ export interface BlockingRecord {
   dueMs?: number
   /** Number of records of its key that wait for it. */
   heldBackRecords: number
+  /** If it has failed and holds back others, the milliseconds since its first failure. */
+  stalledMs?: number
+  /** The error of its last failed attempt, if the token may read the stream. */
+  lastError?: string
 }
 
 /** The states of the unacknowledged records of a subscription, and what holds them up. */

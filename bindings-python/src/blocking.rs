@@ -102,7 +102,12 @@ impl Wake for ResultSlot<()> {
 }
 
 /// Runs a call of the core and waits for it. An exception from a signal handler cancels the call.
-pub fn run<T, F>(py: Python<'_>, runtime: &Runtime, future: F) -> PyResult<hstreamdb::Result<T>>
+pub fn run<T, F>(
+    py: Python<'_>,
+    runtime: &Runtime,
+    limit: Option<Duration>,
+    future: F,
+) -> PyResult<hstreamdb::Result<T>>
 where
     T: Send + 'static,
     F: Future<Output = hstreamdb::Result<T>> + Send + 'static,
@@ -110,7 +115,7 @@ where
     let cancel = CancelToken::new();
     let meeting = Arc::new(ResultSlot::default());
     let done = meeting.clone();
-    gate::detach(py, || runtime.spawn(&cancel, future, move |outcome| done.put(outcome)));
+    gate::detach(py, || runtime.spawn_within(limit, &cancel, future, move |outcome| done.put(outcome)));
     let interrupted = loop {
         match meeting.wait(py, None) {
             Err(interrupt) => break interrupt,

@@ -16,6 +16,7 @@ use pyo3::{
     types::{IntoPyDict as _, PyWeakrefReference},
 };
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::Duration;
 
 /// Converts a result to the value of a future, on the loop's thread. Dropped unused if the future was cancelled.
 type Conversion = Box<dyn FnOnce(&Bound<'_, PyAny>) -> PyResult<Py<PyAny>> + Send>;
@@ -261,6 +262,7 @@ pub fn cancel_with(future: &Bound<'_, PyAny>, token: &CancelToken) -> PyResult<(
 pub fn call<'py, T, F>(
     py: Python<'py>,
     runtime: &Arc<Runtime>,
+    limit: Option<Duration>,
     future: F,
     convert: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
 ) -> PyResult<Bound<'py, PyAny>>
@@ -273,7 +275,7 @@ where
     let token = CancelToken::new();
     cancel_with(&awaitable, &token)?;
     gate::detach(py, || {
-        runtime.spawn(&token, future, move |outcome| {
+        runtime.spawn_within(limit, &token, future, move |outcome| {
             promise.resolve(move |py| match outcome {
                 Ok(value) => convert(py, value),
                 Err(error) => Err(errors::raise(py, &error)),

@@ -6,6 +6,7 @@ use crate::{blocking, bridge, errors, gate, process, runtime, tracer::Tracer};
 use hstreamdb::bindings::Runtime;
 use pyo3::prelude::*;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The runtime, waiting mode and tracer of a client, shared by all its handles.
 #[derive(Clone)]
@@ -74,11 +75,26 @@ impl Caller {
         T: Send + 'static,
         F: Future<Output = hstreamdb::Result<T>> + Send + 'static,
     {
+        self.call_within(py, None, future, convert)
+    }
+
+    /// Like [`call`](Self::call), with a time limit.
+    pub fn call_within<'py, T, F>(
+        &self,
+        py: Python<'py>,
+        limit: Option<Duration>,
+        future: F,
+        convert: impl FnOnce(Python<'_>, T) -> PyResult<Py<PyAny>> + Send + 'static,
+    ) -> PyResult<Bound<'py, PyAny>>
+    where
+        T: Send + 'static,
+        F: Future<Output = hstreamdb::Result<T>> + Send + 'static,
+    {
         if !self.blocking {
-            return bridge::call(py, &self.runtime, future, convert);
+            return bridge::call(py, &self.runtime, limit, future, convert);
         }
         self.check(py)?;
-        let outcome = blocking::run(py, &self.runtime, future)?;
+        let outcome = blocking::run(py, &self.runtime, limit, future)?;
         let _staying = gate::stay(py);
         match outcome {
             Ok(value) => Ok(convert(py, value)?.into_bound(py)),

@@ -76,7 +76,7 @@ impl RowsBase {
         start.report_at_exit(py);
         if caller.is_blocking() {
             let start = start.clone();
-            drop(blocking::run(py, caller.runtime(), async move {
+            drop(blocking::run(py, caller.runtime(), None, async move {
                 start.finished().await;
                 Ok(())
             })?);

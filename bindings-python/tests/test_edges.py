@@ -530,11 +530,9 @@ class Logs(unittest.TestCase):
         client.create_stream("s")
         client.create_subscription("s", "s")
         consumer = client.consumer("s").start()
-        runner = threading.Thread(
-            target=lambda: consumer.run_records(print, ordered=False, order_by="key"), daemon=True
-        )
+        runner = threading.Thread(target=lambda: consumer.run_records(print, batch_max_records=5), daemon=True)
         runner.start()
-        # The core logs that order_by has no effect.
+        # The core logs that batch limits have no effect.
         self.assertTrue(handler.entered.wait(HANG_SECONDS))
         self.assertTrue(handler.lines[0][0].startswith("hstreamdb."), handler.lines)
         for number in range(20):

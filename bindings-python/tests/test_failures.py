@@ -113,7 +113,7 @@ class Context(SubscriptionCase):
 
 class Pausing(SubscriptionCase):
     def test_a_call_that_waits_for_the_event_loop_is_held_back_by_a_pause(self):
-        name, events = self.subscribe([b"1", b"2"]), []
+        name, events = self.subscribe([b"1", b"2"], order="none"), []
 
         async def main():
             async def handle(record):
@@ -126,7 +126,7 @@ class Pausing(SubscriptionCase):
                 asyncio.get_running_loop().call_later(0.2, lambda: events.append("resumed") or consumer.resume())
 
             async with self.connect() as client, client.consumer(name) as consumer:
-                await consumer.run_records(handle, concurrency=2, ordered=False)
+                await consumer.run_records(handle, concurrency=2)
 
         run(main())
         self.assertEqual(events, ["handler", "resumed", "handler"])

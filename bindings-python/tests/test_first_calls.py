@@ -136,3 +136,9 @@ class Messages(SubscriptionCase):
                 client.append("s", b"1", timeout=timedelta(microseconds=1))
             server.resume()
         self.assertFalse(raised.exception.may_have_been_applied)
+
+    def test_a_statement_waits_for_a_server_until_its_timeout(self) -> None:
+        with Server() as server, hstreamdb.sync.connect(server.url, total_timeout_ms=3_600_000) as client:
+            server.kill()
+            with self.assertRaises((hstreamdb.UnavailableError, hstreamdb.TimeoutError)):
+                client.execute("SELECT 1", timeout=0.2)

@@ -93,7 +93,7 @@ class SharedObjects(TableCase):
                 consumer.stop()
 
         with self.client.producer(self.stream) as producer, self.client.consumer(subscription) as consumer:
-            consumer.run_records(handle, concurrency=THREADS, ordered=False)
+            consumer.run_records(handle, concurrency=THREADS)
         self.assertEqual(sorted(record.value()["n"] for record in self.records()), list(range(1000)))
 
     def test_batches_and_records_decode_alike_in_all_threads(self):

@@ -3,8 +3,10 @@
 import asyncio
 import random
 import unittest
+from unittest import mock
 
 import hstreamdb
+from hstreamdb.aio.consumer import records_of
 from hstreamdb.aio.producer import AppendPayload
 from hstreamdb.testing import Server
 from seeding import SEED
@@ -289,6 +291,22 @@ class PublishedBugs(ServerTestCase):
             await producer.wait_and_close()
             ((_, _, error),) = reports.bad
             self.assertEqual((error.kind, error.code), ("invalid_argument", 207))
+
+        self.published(scenario)
+
+    def test_a_batch_that_cannot_be_decoded_is_delivered_again(self):
+        def fails_at_first(batch):
+            if batch.delivery_count == 1:
+                raise hstreamdb.CodecError("not a batch")
+            return records_of(batch)
+
+        async def scenario(client):
+            name = self.unique()
+            await client.create_stream(name)
+            await client.create_subscription(name, name, offset=EARLIEST)
+            await client.append(name, [b"kept"])
+            with mock.patch("hstreamdb.aio.consumer.records_of", fails_at_first), self.assertLogs("hstreamdb"):
+                self.assertEqual([record.payload for record in await consume(client, name, 1)], [b"kept"])
 
         self.published(scenario)
 

@@ -92,7 +92,7 @@ class Leaving(ServerTestCase):
         self.left(payloads[10])
 
     def test_a_call_that_waits_for_the_event_loop_reaches_no_handler_after_stop(self):
-        self.client.append_many(self.stream, [b"x", b"x"])
+        self.client.append_many(self.stream, [b"x", b"x"], ["a", "b"])
 
         async def main() -> None:
             async def handle(record: hstreamdb.ReceivedRecord) -> None:
@@ -102,7 +102,7 @@ class Leaving(ServerTestCase):
                 consumer.stop(None)
 
             async with self.connect() as client, client.consumer(self.stream) as consumer:
-                await consumer.run_records(handle, concurrency=2, ordered=False)
+                await consumer.run_records(handle, concurrency=2)
                 self.assertTrue((await consumer.stop(None)).clean)
 
         run(main())

@@ -24,12 +24,12 @@ class Threads(SubscriptionCase):
         consumer = client.consumer(sys.argv[2]).start()
         together = threading.Barrier(4)
         def work(handle):
-            consumer.run_records(handle, with_context=True, concurrency=4, ordered=False)
+            consumer.run_records(handle, with_context=True, concurrency=4)
     """
 
     def acknowledged_by(self, script: str, first_line: str = "") -> int:
         """Runs a program on a backlog, and returns how many records it has acknowledged."""
-        name = self.subscribe([b"%d" % number for number in range(20)])
+        name = self.subscribe([b"%d" % number for number in range(20)], order="none")
         program = first_line + textwrap.dedent(self.PRELUDE) + textwrap.dedent(script)
         command = [sys.executable, "-c", program, self.url, name]
         done = subprocess.run(command, capture_output=True, text=True, timeout=HANG_SECONDS)
@@ -173,7 +173,7 @@ class Tasks(SubscriptionCase):
                 return consumer.stop() if record.payload else result()
 
             async with self.connect() as client, client.consumer(self.subscribe([b"", b"", b"end"])) as consumer:
-                await consumer.run_records(handle, concurrency=2, order_by="key")
+                await consumer.run_records(handle, concurrency=2)
 
         with self.assertLogs("hstreamdb.handler") as logged:
             run(main(lambda: asyncio.sleep(0)))

@@ -23,7 +23,7 @@ def numbers(count: int) -> List[bytes]:
 class Concurrency(SubscriptionCase):
     def test_the_records_of_one_batch_occupy_all_tasks(self) -> None:
         async def main(**options: Any) -> Tuple[int, List[bytes]]:
-            name = self.subscribe(numbers(100), ["key%d" % number for number in range(100)])
+            name = self.subscribe(numbers(100), ["key%d" % number for number in range(100)], **options)
             running: Set[bytes] = set()
             counts, done, full = [], [], asyncio.Event()
 
@@ -40,11 +40,11 @@ class Concurrency(SubscriptionCase):
                     await consumer.stop()
 
             async with self.connect() as client, client.consumer(name) as consumer:
-                await consumer.run_records(handle, concurrency=20, **options)
+                await consumer.run_records(handle, concurrency=20)
             return max(counts), sorted(done, key=int)
 
-        self.assertEqual(run(main(ordered=False)), (20, numbers(100)))
-        self.assertEqual(run(main(order_by="key")), (20, numbers(100)))
+        self.assertEqual(run(main(order="none")), (20, numbers(100)))
+        self.assertEqual(run(main()), (20, numbers(100)))
 
     def test_threads_run_different_keys_at_once_and_each_key_in_order(self) -> None:
         name = self.subscribe(numbers(40), list("abcd") * 10)
@@ -58,8 +58,7 @@ class Concurrency(SubscriptionCase):
                 consumer.stop()
 
         with self.client.consumer(name) as consumer:
-            self.assertRaises(hstreamdb.InvalidArgumentError, consumer.run, print, order_by="key")
-            consumer.run_records(handle, concurrency=8, order_by="key", on_error="stop")
+            consumer.run_records(handle, concurrency=8, on_error="stop")
         self.assertEqual(seen, {key: list(range(first, 40, 4)) for first, key in enumerate("abcd")})
 
 

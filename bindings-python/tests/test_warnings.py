@@ -30,8 +30,8 @@ class Warnings(SubscriptionCase):
         self.client.producer(name, when_full="fail", when_full_timeout_ms=1)
         self.client.producer(name, when_full_timeout_ms=1, when_full="fail")
         with self.client.consumer(name) as consumer:
-            consumer.run(lambda _: consumer.stop(), ordered=False, order_by="key")
-        wait_until(lambda: self.warnings("order_by has no effect"))
+            consumer.run_records(lambda _: consumer.stop(), batch_max_records=5)
+        wait_until(lambda: self.warnings("batch limits have no effect"))
         texts = ("=None is ignored", "compression_level has no", "when_full_timeout_ms has no")
         self.assertEqual([len(self.warnings(text)) for text in texts], [1, 1, 2])
 

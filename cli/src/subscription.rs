@@ -30,7 +30,7 @@ pub(crate) enum Subscription {
                             differences give a warning."
     )]
     Create(Create),
-    /// Change the settings; all but --shared and --strict-order can change while consumers run
+    /// Change the settings; all but the sharing and the order can change while consumers run
     #[command(after_help = "--backoff-max 0s selects 10m.")]
     Alter(Alter),
     /// Delete a subscription
@@ -100,7 +100,10 @@ pub(crate) struct Create {
     /// Maximum delay before a redelivery [default: 10m]
     #[arg(long, value_name = "TIME", value_parser = milliseconds, requires = "backoff_base")]
     backoff_max: Option<u32>,
-    /// Hold a record back until all earlier records of its key are acknowledged or dead-lettered
+    /// Whether a record waits for the earlier records of its key [default: key, or none with --shared]
+    #[arg(long, value_parser = ["key", "none"])]
+    order: Option<String>,
+    /// Like --order key, also for upstream's consumers
     #[arg(long)]
     strict_order: bool,
     /// Let all consumers share every shard, instead of assigning each shard to one consumer
@@ -123,7 +126,7 @@ pub(crate) struct Alter {
 // With a flattened field, clap does not fill the group.
 #[group(required = true, multiple = true, args = [
     "ack_timeout", "max_unacked_records", "redeliver_on_disconnect", "dead_letter_stream", "max_deliveries",
-    "backoff_base", "backoff_max", "hold_records", "backoff_on_lost_worker", "shared", "strict_order",
+    "backoff_base", "backoff_max", "hold_records", "backoff_on_lost_worker", "shared", "order", "strict_order",
 ])]
 struct Settings {
     /// Time until an unacknowledged record is redelivered, such as 10m or a number of seconds
@@ -143,10 +146,13 @@ struct Settings {
     /// Whether the stream keeps its records until they are acknowledged, beyond its retention time and size limit
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     hold_records: Option<bool>,
-    /// Whether all consumers share every shard; add --strict-order for order per key, or --strict-order false for none
+    /// Whether all consumers share every shard; add --order key or --order none
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     shared: Option<bool>,
-    /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered
+    /// Whether a record waits for the earlier records of its key
+    #[arg(long, value_parser = ["key", "none"])]
+    order: Option<String>,
+    /// Like --order key, also for upstream's consumers
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     strict_order: Option<bool>,
 }
@@ -170,6 +176,7 @@ impl Subscription {
                     ("max_deliveries", create.max_deliveries.into()),
                     ("backoff_base_ms", create.backoff_base.into()),
                     ("backoff_max_ms", create.backoff_max.into()),
+                    ("order", create.order.clone().into()),
                     ("strict_order", create.strict_order.then_some(true).into()),
                     ("shared", create.shared.then_some(true).into()),
                     ("hold_records", create.hold_records.then_some(true).into()),
@@ -191,6 +198,7 @@ impl Subscription {
                     ("dead_letter_stream", settings.dead_letter_stream.clone().into()),
                     ("hold_records", settings.hold_records.into()),
                     ("shared", settings.shared.into()),
+                    ("order", settings.order.clone().into()),
                     ("strict_order", settings.strict_order.into()),
                 ];
                 show.call(

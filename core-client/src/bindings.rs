@@ -108,10 +108,10 @@ pub fn with_language(mut builder: ClientBuilder, language: &'static str) -> Clie
 
 /// Returns a client for the calls of an upstream API. It shares all connections and producers with `client`.
 ///
-/// While no server is available, its first append to a stream and its opening of a producer or a reader fail after
-/// `retry_max_attempts`, as upstream programs expect. An open producer keeps its own retries.
+/// While no server is available, its calls fail after a few attempts, as upstream programs expect. An open producer keeps
+/// its own retries. Its consumers get records in upstream's way: none waits for a failed one.
 pub fn upstream_client(client: &Client) -> Client {
-    client.failing_fast()
+    client.for_upstream_api()
 }
 
 /// Internal. Creates a client on `runtime` without waiting, as with `lazy_connect`. It shares only the application's

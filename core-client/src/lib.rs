@@ -58,7 +58,7 @@ mod value;
 mod warning;
 
 pub use admin::{
-    DeleteStreamOptions, DeleteSubscriptionOptions, QueueOptions, Row, StartFrom, StreamOptions,
+    DeleteStreamOptions, DeleteSubscriptionOptions, Order, QueueOptions, Row, StartFrom, StreamOptions,
     SubscriptionOptions,
 };
 pub use bytes::Bytes;
@@ -66,8 +66,8 @@ pub use client::{Client, ClientBuilder};
 pub use cluster::{AuthToken, ClientEvent, Events, Node, NodeAddress, NodeState};
 pub use consumer::{
     Acker, Batches, Consumer, ConsumerBuilder, ConsumerEvent, ConsumerState, ConsumerStats, ConsumerStream,
-    Delivery, Failure, FailureAction, FailureReason, HandlerContext, HandlerResult, OnFailure, OrderBy,
-    RunOptions, StopReport, with_state,
+    Delivery, Failure, FailureAction, FailureReason, HandlerContext, HandlerResult, OnFailure, RunOptions,
+    StopReport, with_state,
 };
 pub use declared::OnMisfit;
 pub use error::{Error, ErrorKind, Result};

@@ -2,7 +2,7 @@
 
 use crate::node_under_test::{TestNode, WAIT_TIMEOUT, soon};
 use hstream_testkit::{eventually, simulated_test};
-use hstreamdb::{ConsumerState, FailureAction, OrderBy, ReceivedBatch, RunOptions, SubscriptionOptions};
+use hstreamdb::{ConsumerState, FailureAction, Order, ReceivedBatch, RunOptions, SubscriptionOptions};
 use hstreamdb_proto::api;
 use std::{
     io::{self, Write},
@@ -98,14 +98,14 @@ async fn options_that_do_not_suit_the_subscription_are_warned_of_once() {
         (plain(), nack(), Some("set backoff_base_ms")),
         (plain().set("backoff_base_ms", 100).unwrap(), nack(), None),
         (plain(), skip().concurrency(4), Some("handlers are idle")),
-        (plain(), skip().concurrency(4).order_by(OrderBy::Shard), None),
+        (plain().order(Order::None), skip().concurrency(4), None),
         (
             plain().backoff_base_ms(100).dead_letter("dead", 5),
             by_default().on_error(FailureAction::Skip),
             Some("set on_unreadable"),
         ),
         (plain().dead_letter("dead", 5), skip(), None),
-        (plain().strict_order(true), skip().batch_max_wait(SECOND), Some("one record per key")),
+        (plain().shared(true).strict_order(true), skip().batch_max_wait(SECOND), Some("one record per key")),
         (plain(), skip().batch_max_wait(SECOND), None),
     ];
     for (number, (subscription, options, warning)) in cases.into_iter().enumerate() {

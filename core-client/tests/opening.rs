@@ -1,9 +1,9 @@
-//! Tests of handles that are opened, and of a client that is closed, while the server is down.
+//! Tests of calls, of handles that are opened, and of a client that is closed, while the server is down.
 
 use crate::node_under_test::{TestNode, client_builder};
 use futures::{FutureExt as _, future::join_all};
 use hstream_testkit::simulated_test;
-use hstreamdb::{Client, ErrorKind, Record, Result, bindings::upstream_client};
+use hstreamdb::{Client, ErrorKind, QueueOptions, Record, Result, bindings::upstream_client};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -42,6 +42,34 @@ async fn opening_outlasts_a_restart_except_for_an_upstream_api() {
         let (outcomes, ()) = tokio::join!(open_all(&client, shard), restart);
         assert!(outcomes.iter().all(|(outcome, _)| *outcome == expected), "{outcomes:?}");
         assert_eq!(client.producer("missing").await.unwrap_err().kind(), ErrorKind::NotFound);
+    }
+}
+
+#[simulated_test]
+async fn a_call_outlasts_a_restart_until_its_deadline_except_for_an_upstream_api() {
+    let failed = Err(ErrorKind::Unavailable);
+    for (is_upstream_api, outage, expected, seconds) in
+        [(false, 20, Ok(()), 20..=25), (false, 40, failed, 25..=30), (true, 20, failed, 0..=2)]
+    {
+        let (mut node, _, shared) = stopped().await;
+        let client = if is_upstream_api { upstream_client(&shared) } else { shared };
+        let calls = [
+            client.list_streams().map(|outcome| outcome.map(drop)).boxed(),
+            client.create_queue("q", QueueOptions::new()).map(|outcome| outcome.map(drop)).boxed(),
+            client.execute("SELECT * FROM s", ()).map(|outcome| outcome.map(drop)).boxed(),
+            client.execute("INSERT INTO s (n) VALUES (1)", ()).map(|outcome| outcome.map(drop)).boxed(),
+        ];
+        let began = Instant::now();
+        let timed = |outcome: Result<()>| (outcome.map_err(|error| error.kind()), began.elapsed().as_secs());
+        let restart = async {
+            sleep(Duration::from_secs(outage)).await;
+            node.start_again().await;
+        };
+        let (outcomes, ()) = tokio::join!(join_all(calls.map(|call| call.map(timed))), restart);
+        assert!(
+            outcomes.iter().all(|(outcome, at)| *outcome == expected && seconds.contains(at)),
+            "{outcomes:?}"
+        );
     }
 }
 

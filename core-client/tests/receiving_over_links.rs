@@ -164,7 +164,7 @@ async fn the_prefetched_records_of_a_crashed_worker_cost_no_round_trip_each() {
 #[simulated_test]
 async fn a_handler_keeps_its_lease_while_a_large_batch_crosses_a_slow_link() {
     let mut remote = Remote::new().await;
-    remote.subscribe(SubscriptionOptions::new().strict_order(true)).await;
+    remote.subscribe(SubscriptionOptions::new().strict_order(true).shared(true)).await;
     remote.append_singly(1, 1).await;
     let payload = remote.append_large().await;
     remote.make_slow();
@@ -177,7 +177,7 @@ async fn a_handler_keeps_its_lease_while_a_large_batch_crosses_a_slow_link() {
             Err::<(), _>("cancelled")
         }
     };
-    let (running, options) = (consumer.clone(), hstreamdb::RunOptions::new().concurrency(2).ordered(false));
+    let (running, options) = (consumer.clone(), hstreamdb::RunOptions::new().concurrency(2));
     tokio::spawn(async move { running.run_records_with(options, handler).await });
     let (_, first) = soon(called.recv()).await.unwrap();
     assert!(soon(called.recv()).await.unwrap().0 == payload, "the second call has the large record");

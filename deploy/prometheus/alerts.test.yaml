@@ -614,6 +614,22 @@ tests:
               summary: "Subscription refused has reached its memory limit, or cannot write its dead letters"
               description: "`hstream subscription status` gives the reason and the blocking record."
 
+  - name: a key is stalled after five minutes
+    interval: 1m
+    input_series:
+      - series: hstream_subscription_stalled_key_seconds{subscription="billing", record="1-2-3"}
+        values: "60+60x10"
+    alert_rule_test:
+      - alertname: HStreamKeyStalled
+        eval_time: 3m
+      - alertname: HStreamKeyStalled
+        eval_time: 5m
+        exp_alerts:
+          - exp_labels: { severity: critical, subscription: billing, record: 1-2-3 }
+            exp_annotations:
+              summary: "Record 1-2-3 of subscription billing has held back its key for 6m 0s"
+              description: "`hstream subscription status billing` shows its error. Correct the cause, or skip the record with `hstream queue cancel billing 1-2-3`."
+
   - name: lasting memory pressure is an alert, and one large statement is not
     interval: 1m
     input_series:

@@ -84,6 +84,16 @@ pub enum LeaseDirective {
     /// From the server, with a batch: the number of consumers that were lost while they ran its records.
     #[doc(hidden)]
     LostWorkers(u64),
+    /// From the consumer: the attempt has failed, but the records stay with it for now, so their keys wait.
+    #[doc(hidden)]
+    Left,
+    /// From the server, with a batch: it has chosen this batch and all later ones after it applied the consumer's reports
+    /// up to this receipt number.
+    #[doc(hidden)]
+    Applied(u64),
+    /// From the server, with a batch: earlier records of its keys may have failed, or have been settled elsewhere.
+    #[doc(hidden)]
+    AfterIncident,
 }
 
 impl LeaseDirective {
@@ -116,6 +126,9 @@ impl LeaseDirective {
             LeaseDirective::NoShard => (42, 0),
             LeaseDirective::Stuck => (43, 0),
             LeaseDirective::LostWorkers(workers) => (44, workers),
+            LeaseDirective::Left => (46, 0),
+            LeaseDirective::Applied(number) => (47, number),
+            LeaseDirective::AfterIncident => (48, 0),
         };
         RecordId { shard_id: 0, batch_id: argument.saturating_add(1), batch_index }
     }
@@ -148,6 +161,9 @@ impl LeaseDirective {
             42 => LeaseDirective::NoShard,
             43 => LeaseDirective::Stuck,
             44 => LeaseDirective::LostWorkers(argument),
+            46 => LeaseDirective::Left,
+            47 => LeaseDirective::Applied(argument),
+            48 => LeaseDirective::AfterIncident,
             _ => return None,
         })
     }

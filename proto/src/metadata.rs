@@ -106,6 +106,18 @@ pub const SESSION_OPTIONS: &str = "x-hstream-session-options";
 /// calls had reported, otherwise `false`.
 pub const SESSION_CONTINUED: &str = "x-hstream-session-continued";
 
+/// `StreamingFetch` response metadata with a lease: `true` if the previous owner has crashed, and this one has waited
+/// for the consumer.
+pub const SESSION_AWAITED: &str = "x-hstream-session-awaited";
+
+/// `StreamingFetch` request metadata: `true` if the consumer keeps the order of the keys among the records that it has.
+/// `false` asks for upstream's behaviour, in which no record waits for another. The response metadata is `true` if the
+/// server relies on the consumer.
+pub const KEEPS_KEY_ORDER: &str = "x-hstream-keeps-key-order";
+
+/// `CreateSubscription` request metadata: `key` or `none`. `StreamingFetch` returns the subscription's order.
+pub const ORDER: &str = "x-hstream-order";
+
 /// `CreateSubscription` request metadata: `true` or `false`. Whether all consumers share every shard. `StreamingFetch`
 /// returns it if it is `true`.
 pub const SHARED: &str = "x-hstream-shared";
@@ -211,8 +223,8 @@ pub const BACKOFF_BASE_MS: &str = "x-hstream-backoff-base-ms";
 /// `CreateSubscription` request metadata: decimal milliseconds. The longest wait between two attempts.
 pub const BACKOFF_MAX_MS: &str = "x-hstream-backoff-max-ms";
 
-/// `CreateSubscription` request metadata: `true` to deliver a record only after all earlier records of its key are
-/// acknowledged or dead-lettered, otherwise `false`.
+/// `CreateSubscription` request metadata: `true` for an [`ORDER`] by key that applies to all consumers, otherwise
+/// `false`. `StreamingFetch` returns `true` if the consumer gets one record of a key at a time.
 pub const STRICT_ORDER: &str = "x-hstream-strict-order";
 
 /// `Append` request metadata: producer id, 32 lower-case hexadecimal digits, never all zero.

@@ -15,6 +15,9 @@
 %% Successful messages are acknowledged, and the option `on_failure' applies to the others.
 %% `Broadway.Message.configure_ack/2' sets it for one message.
 %%
+%% The messages of a key go to one processor and one batch processor, unless the subscription is shared, its `order' is
+%% `none', or you set `partition_by'. If a message fails, the later ones of its key run again after it.
+%%
 %% A record's attempt begins when a processor passes it to the application. Records that are lost with a stage return to
 %% the server, and only those that had begun use an attempt.
 %%
@@ -60,7 +63,12 @@
 -type message() :: #{atom() => term()}.
 %% `retry_ms' is the delay of a plain nack, or `undefined' for the subscription's back-off.
 -type ack_data() :: #{
-    id := tuple(), on_failure := action(), retry_ms := pos_integer() | undefined, producer := pid(), ticket := hstreamdb_pipeline:ticket()
+    id := tuple(),
+    on_failure := action(),
+    retry_ms := pos_integer() | undefined,
+    producer := pid(),
+    ticket := hstreamdb_pipeline:ticket(),
+    lane => hstreamdb_lanes:lane()
 }.
 
 -define(MAX_DELAY_MS, 86400000).
@@ -99,13 +107,14 @@
 }).
 -type result() :: {noreply, [message()], #state{}} | {stop, term(), #state{}}.
 
-%% @private Passes the pipeline's module on. Broadway adds its options, but only to a keyword list.
+%% @private Partitions the stages, and passes the pipeline's module on. Broadway adds its options, but only to a keyword list.
 -spec prepare_for_start(module(), [{atom(), term()}]) -> {[], [{atom(), term()}]}.
 prepare_for_start(Module, Options) ->
     Producer = proplists:get_value(producer, Options),
     {Name, Given} = proplists:get_value(module, Producer),
     Argument = [{pipeline, Module} | maps:to_list(hstreamdb_options:to_map(Given))],
-    {[], lists:keystore(producer, 1, Options, {producer, lists:keystore(module, 1, Producer, {module, {Name, Argument}})})}.
+    Completed = {producer, lists:keystore(module, 1, Producer, {module, {Name, Argument}})},
+    {[], hstreamdb_lanes:partitioned(lists:keystore(producer, 1, Options, Completed))}.
 
 %% @private
 -spec init(options()) -> {producer, #state{}}.
@@ -228,8 +237,10 @@ add(#{metadata := #{id := Id, delivery_count := Count}} = Message, #state{settin
 
 emit(#state{settings = Settings, demand = Demand, is_ticking = WasTicking} = State) ->
     LimitMs = min(1000 * maps:get(ack_timeout_secs, Settings, ?MAX_ISOLATION_MS), ?MAX_ISOLATION_MS),
-    {Messages, Isolation} = hstreamdb_isolation:take(LimitMs, State#state.isolation),
-    Pipeline = hstreamdb_pipeline:entered(Messages, State#state.pipeline),
+    {Taken, Isolation} = hstreamdb_isolation:take(LimitMs, State#state.isolation),
+    IsOrdered = Taken =/= [] andalso hstreamdb_nif:needs_key_lanes(element(1, State#state.consumer)),
+    Enter = fun(Message, Before) -> hstreamdb_pipeline:enter(Message, IsOrdered, Before) end,
+    {Messages, Pipeline} = lists:mapfoldl(Enter, State#state.pipeline, Taken),
     Starts = not WasTicking andalso (not hstreamdb_pipeline:is_empty(Pipeline) orelse hstreamdb_isolation:waiting(Isolation) =/= []),
     _ = Starts andalso erlang:send_after(?TICK_MS, self(), {?MODULE, tick}),
     {noreply, Messages, State#state{

@@ -232,7 +232,9 @@
     attempts := integer(),
     consumer := binary() | absent(),
     due_ms := integer() | absent(),
-    held_back_records := integer()
+    held_back_records := integer(),
+    stalled_ms := integer() | absent(),
+    last_error := binary() | absent()
 }.
 %% The record that holds a subscription up.
 %% <ul>
@@ -243,6 +245,8 @@
 %% <li>`consumer': Name of the attached consumer that holds the record.</li>
 %% <li>`due_ms': The end of its delay or of its ack timeout, in milliseconds since the Unix epoch.</li>
 %% <li>`held_back_records': Number of records of its key that wait for it.</li>
+%% <li>`stalled_ms': If it has failed and holds back others, the milliseconds since its first failure.</li>
+%% <li>`last_error': The error of its last failed attempt, if the token may read the stream.</li>
 %% </ul>
 
 -type cluster_description() :: #{
@@ -897,6 +901,7 @@
     dead_letter_stream := binary() | absent(),
     backoff_base_ms := integer(),
     backoff_max_ms := integer(),
+    order := key | none,
     strict_order := boolean(),
     shared := boolean(),
     hold_records := boolean(),
@@ -912,8 +917,9 @@
 %% <li>`backoff_base_ms': Milliseconds before the first redelivery of a failed record, or 0 if there is no
 %% back-off.</li>
 %% <li>`backoff_max_ms': Maximum milliseconds before a redelivery, or 0 for the default.</li>
-%% <li>`strict_order': Whether a record waits until all earlier records of its key are acknowledged or
-%% dead-lettered.</li>
+%% <li>`order': Whether a record waits for the earlier records of its key.</li>
+%% <li>`strict_order': Whether that order also applies if the subscription is shared, and to upstream's
+%% consumers.</li>
 %% <li>`shared': Whether all consumers share every shard.</li>
 %% <li>`hold_records': Whether the stream keeps its records until the subscription has acknowledged them.</li>
 %% <li>`job_queue': Whether `create_queue' has created the subscription. There is no such option.</li>
@@ -1345,8 +1351,8 @@ create_subscription(Client, Subscription, Stream) -> create_subscription(Client,
 %% @doc Creates a subscription to a stream.
 %%
 %% Options: `ack_timeout_secs' (600), `max_unacked_records' (10000), `offset' (earliest), `redeliver_on_disconnect'
-%% (false), `max_deliveries' (0), `dead_letter_stream', `backoff_base_ms' (0), `backoff_max_ms' (0), `strict_order'
-%% (false), `shared' (false), `hold_records' (false), `if_not_exists' (true).
+%% (false), `max_deliveries' (0), `dead_letter_stream', `backoff_base_ms' (0), `backoff_max_ms' (0), `order',
+%% `strict_order' (false), `shared' (false), `hold_records' (false), `if_not_exists' (true).
 %%
 %% Errors: `already_exists'; `failed_precondition' if the stream does not exist, or the subscription may exist and has
 %% another stream, order or sharing; `invalid_argument'; `not_found' if the dead-letter stream does not exist;
@@ -1489,13 +1495,13 @@ alter_subscription(Client, Subscription) -> alter_subscription(Client, Subscript
 %% @doc Changes the settings of a subscription, also while consumers run. The arguments are the options of
 %% `create_subscription', and an omitted one stays unchanged. A `max_deliveries' of 0 removes the limit, and also the
 %% dead-letter stream unless the call names one. A `backoff_base_ms' of 0 removes the back-off. If one argument is
-%% invalid, nothing changes. `shared' and `strict_order' change only while no consumer is attached. With
+%% invalid, nothing changes. The sharing and the order change only while no consumer is attached. With
 %% `backoff_on_lost_worker', a record that was running at two lost workers waits for the back-off. A
 %% `max_unacked_records' of 0 pauses delivery, and `resume' restores the limit from before the pause.
 %%
 %% Options: `ack_timeout_secs', `max_unacked_records', `redeliver_on_disconnect', `max_deliveries',
 %% `dead_letter_stream', `backoff_base_ms', `backoff_max_ms', `hold_records', `backoff_on_lost_worker', `shared',
-%% `strict_order', `resume'.
+%% `order', `strict_order', `resume'.
 %%
 %% Errors: `not_found' also if the dead-letter stream does not exist; `failed_precondition' for another sharing or
 %% order of a queue, or while there are consumers; `invalid_argument' if no setting is given or one is invalid;

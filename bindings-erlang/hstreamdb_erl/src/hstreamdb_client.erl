@@ -160,7 +160,7 @@ handle(Client) ->
         error -> error(badarg)
     end.
 
-%% The upstream client's appends and reads fail promptly without a server.
+%% The upstream client's calls fail promptly without a server.
 prompt_handle(Client) -> hstreamdb_nif:upstream_client(handle(Client)).
 
 %% @doc Returns the client's name.
@@ -194,7 +194,7 @@ create_stream(Client, Name, Replicas, BacklogSecs, Shards) ->
             _ -> #{replication_factor => Replicas}
         end,
     Arguments = [{name, hstreamdb_term:text(Name)}],
-    case hstreamdb_core:manage(handle(Client), create_stream, Arguments, options, maps:merge(Options, Replication)) of
+    case hstreamdb_core:manage(prompt_handle(Client), create_stream, Arguments, options, maps:merge(Options, Replication)) of
         {ok, _} -> ok;
         {error, _} = Error -> result(Error)
     end.
@@ -315,7 +315,7 @@ fold(Reader, Left, Fun, Acc) ->
 left(infinity, _Taken) -> infinity;
 left(Left, Taken) -> Left - Taken.
 
-manage(Client, Name, Arguments, Options) -> hstreamdb_core:manage(handle(Client), Name, Arguments, named, Options).
+manage(Client, Name, Arguments, Options) -> hstreamdb_core:manage(prompt_handle(Client), Name, Arguments, named, Options).
 
 result(Result) -> result(Result, fun(Value) -> Value end).
 

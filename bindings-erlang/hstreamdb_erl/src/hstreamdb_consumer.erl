@@ -31,8 +31,8 @@
 %% With `handler => #{concurrency => N}' above 1, the process starts N linked workers, which make the calls. Each
 %% worker calls `init/1', keeps its own state, receives every event and calls `terminate/2'. Any worker may get any
 %% record, so keep shared data elsewhere. `handle_record/2' runs in order per key. Other calls for one
-%% shard run one at a time, unless you set `order_by' or `ordered'. If a worker stops, or crashes between calls, the others finish
-%% their calls and terminate with `shutdown', and the process exits with that worker's reason.
+%% shard run one at a time, unless the subscription is shared or its `order' is `none'. If a worker stops, or crashes
+%% between calls, the others finish their calls and terminate with `shutdown', and the process exits with that worker's reason.
 %%
 %% A call that exceeds `call_timeout_ms' or `max_ack_extension_ms' is logged with its stack trace, and fails. The process
 %% that runs it is killed without `terminate/2', and a worker is replaced with a new one. A `concurrency' of 1 therefore
@@ -49,8 +49,9 @@
 %% worker, and a call goes to one.
 %%
 %% The exit of a linked process is not a message. If a call has made the link, and the process exits during that call or
-%% the call fails, the exit is only logged. Any other exit that is not normal ends the consumer, and so does that of a
-%% process whose pid is in the state.
+%% the call fails, the consumer continues. A crash during the call fails it with `{linked_exit, Reason}', even if it
+%% returns `ok'. Any other exit that is not normal ends the consumer, and so does that of a process whose pid is in the
+%% state.
 %%
 %% An invalid codec or handler option fails the start. Any other invalid option ends the process.
 %%
@@ -71,8 +72,7 @@
 -export_type([options/0, on_crash/0, result/1, failure/0, action/0]).
 
 %% `options' are the consumer's options, including `codec'. `handler' has the handler options, with these defaults:
-%% `concurrency' (1), `ordered' (`true'), `order_by' (`auto'; or `shard' or `key'),
-%% `retries' (0), `retry_base_ms' (100), `retry_max_ms' (5000), `on_error' (`nack'; or `acknowledge', `skip', `reject'
+%% `concurrency' (1), `retries' (0), `retry_base_ms' (100), `retry_max_ms' (5000), `on_error' (`nack'; or `acknowledge', `skip', `reject'
 %% or `stop'), `on_unreadable' (`nack'), `max_ack_extension_ms' (3600000) and `stop_timeout_ms' (30000).
 %% The fun `on_failure' takes each {@type failure()}, and returns its {@type action()}.
 %% These are off by default: `call_timeout_ms', `stop_grace_ms', and for `handle_records/2' the limits

@@ -272,11 +272,11 @@ raised(Handler, Task, #{consumer := Consumer} = Input, Tries, {Class, Reason, St
 
 end_failed_call(Reason) ->
     case hstreamdb_links:end_call(true) of
-        true ->
+        [] ->
+            failed;
+        _ ->
             ok = hstreamdb_links:mark_reported(Reason),
-            linked;
-        false ->
-            failed
+            linked
     end.
 
 traced(#handler{tracing = true} = Handler, #{id := _} = Record, State) ->
@@ -333,10 +333,15 @@ settled({error, Error}, State) -> {error, Error, State}.
 ids(#{handle := Batch}) -> Batch;
 ids(#{id := Id}) -> [Id].
 
-complete(_Handler, Task, _Input, _Tries, {Tag, State}) ->
+complete(Handler, Task, Input, Tries, {Tag, State}) ->
     %% This copies the mailbox, so it comes before `handled/1' puts the next call there.
-    _ = hstreamdb_links:end_call(Tag =/= ok),
-    ok = hstreamdb_nif:handled(Task),
+    case hstreamdb_links:end_call(Tag =/= ok) of
+        [Cause | _] when Tag =:= ok ->
+            ok = hstreamdb_links:mark_reported(Cause),
+            ok = fail(Handler, Task, linked, hstreamdb_failure:new(Input, Tries, {returned, {linked_exit, Cause}}));
+        _ ->
+            ok = hstreamdb_nif:handled(Task)
+    end,
     {ok, State};
 complete(Handler, Task, Input, Tries, {error, Reason, State}) ->
     ok = fail(Handler, Task, end_failed_call(Reason), hstreamdb_failure:new(Input, Tries, {returned, Reason})),

@@ -21,23 +21,27 @@ begin_call() ->
     _ = put(?BEFORE, peers()),
     ok.
 
-%% Returns whether the call has failed, and so has a process that it linked to.
--spec end_call(HasFailed :: boolean()) -> boolean().
+%% Returns the reasons of the failed processes that the call has linked to. A call that has succeeded may shut one down.
+-spec end_call(HasFailed :: boolean()) -> [term()].
 end_call(HasFailed) ->
     case {erase(?BEFORE), peers()} of
         {Same, Same} ->
-            false;
+            [];
         {Before, Peers} ->
             {Ended, Living} = lists:partition(fun has_ended/1, lists:usort(Peers) -- Before),
-            Own = Ended ++ [Peer || HasFailed, Peer <- Living, is_linked(Peer) orelse has_ended(Peer)],
+            Reasons = [Reason || Peer <- Ended, Reason <- exit_reasons(Peer, ?EXIT_WAIT_MS), HasFailed orelse not is_shutdown(Reason)],
+            Own = Ended ++ [Peer || HasFailed orelse Reasons =/= [], Peer <- Living, is_linked(Peer) orelse has_ended(Peer)],
             _ = put(?OF_CALLS, maps:merge(maps:with(Peers, of_calls()), maps:from_keys(Own, unreported))),
-            HasFailed andalso lists:any(fun(Peer) -> has_failed(Peer, ?EXIT_WAIT_MS) end, Ended)
+            Reasons
     end.
 
-has_failed(Peer, WaitMs) ->
+is_shutdown({shutdown, _}) -> true;
+is_shutdown(Reason) -> Reason =:= shutdown.
+
+exit_reasons(Peer, WaitMs) ->
     case WaitMs > 0 andalso is_linked(Peer) of
-        true -> receive after 1 -> has_failed(Peer, WaitMs - 1) end;
-        false -> [Reason || {'EXIT', From, Reason} <- hstreamdb_reply:mailbox(), From =:= Peer, Reason =/= normal] =/= []
+        true -> receive after 1 -> exit_reasons(Peer, WaitMs - 1) end;
+        false -> [Reason || {'EXIT', From, Reason} <- hstreamdb_reply:mailbox(), From =:= Peer, Reason =/= normal]
     end.
 
 %% Notes the exits that are part of the reason of a failed call, so that they are not logged again.

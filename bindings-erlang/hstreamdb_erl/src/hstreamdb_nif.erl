@@ -57,6 +57,7 @@
     set_paused/2,
     is_paused/1,
     is_job_queue/1,
+    needs_key_lanes/1,
     nack_delay_ms/2,
     ack/2,
     ack_many/2,
@@ -161,6 +162,7 @@
     set_paused/2,
     is_paused/1,
     is_job_queue/1,
+    needs_key_lanes/1,
     nack_delay_ms/2,
     ack/2,
     ack_many/2,
@@ -391,6 +393,8 @@ is_paused(_Consumer) -> erlang:nif_error(not_loaded).
 
 -spec is_job_queue(reference()) -> boolean().
 is_job_queue(_Consumer) -> erlang:nif_error(not_loaded).
+-spec needs_key_lanes(reference()) -> boolean().
+needs_key_lanes(_Consumer) -> erlang:nif_error(not_loaded).
 
 -spec nack_delay_ms(reference(), non_neg_integer()) -> pos_integer() | nil.
 nack_delay_ms(_Consumer, _DeliveryCount) -> erlang:nif_error(not_loaded).

@@ -8,7 +8,7 @@
 %% order, so the producer watches the messages from before the exit: once none of them runs or moves, the rest is lost.
 -module(hstreamdb_pipeline).
 
--export([new/2, ticket/1, batch_wait_ms/1, restart_ms/1, entered/2, settled/2, is_empty/1, take_begun/1, finished/1, clear/1, handle_info/2]).
+-export([new/2, ticket/1, batch_wait_ms/1, restart_ms/1, enter/3, settled/2, is_empty/1, take_begun/1, finished/1, clear/1, handle_info/2]).
 -export([handle_event/4]).
 -export_type([t/0, ticket/0, fate/0]).
 
@@ -29,6 +29,7 @@
     options :: [{atom(), term()}],
     %% Whether the application's code begins in `prepare_messages/2'.
     is_prepared :: boolean(),
+    lanes :: hstreamdb_lanes:t(),
     messages = #{} :: #{id() => ack_data()},
     %% The messages that had begun at the last sample.
     begun = #{} :: #{id() => ack_data()},
@@ -45,7 +46,7 @@ new(Module, Options) ->
     %% All pipelines share one handler.
     _ = code:ensure_loaded(telemetry) =:= {module, telemetry} andalso
         hstreamdb_optional:call(telemetry, attach_many, [?MODULE, Events, fun ?MODULE:handle_event/4, nil]),
-    #pipeline{options = Options, is_prepared = erlang:function_exported(Module, prepare_messages, 2)}.
+    #pipeline{options = Options, lanes = hstreamdb_lanes:new(Options), is_prepared = erlang:function_exported(Module, prepare_messages, 2)}.
 
 -spec ticket(t()) -> ticket().
 ticket(#pipeline{is_prepared = IsPrepared}) -> {atomics:new(1, []), IsPrepared}.
@@ -65,13 +66,27 @@ option([], Value, _Default) when Value =/= nil -> Value;
 option([Name | Path], Options, Default) when is_list(Options) -> option(Path, proplists:get_value(Name, Options, nil), Default);
 option(_Path, _Value, Default) -> Default.
 
--spec entered([map()], t()) -> t().
-entered(Emitted, #pipeline{messages = Messages} = Pipeline) ->
-    Add = fun(#{acknowledger := {_, _, #{id := Id} = Data}}, All) -> All#{Id => Data} end,
-    Pipeline#pipeline{messages = lists:foldl(Add, Messages, Emitted)}.
+%% Notes a message that is about to be emitted, and returns it with its lane.
+-spec enter(map(), IsOrdered :: boolean(), t()) -> {map(), t()}.
+enter(#{acknowledger := {Module, Consumer, #{id := Id} = Given}, metadata := #{key := Key}} = Message, IsOrdered, Earlier) ->
+    #pipeline{messages = Messages, lanes = Before} = Pipeline = forget(Id, Earlier),
+    OrderedKey =
+        case IsOrdered of
+            true -> Key;
+            false -> <<>>
+        end,
+    {Lane, Lanes} = hstreamdb_lanes:take(OrderedKey, Before),
+    Data = Given#{lane => Lane},
+    {Message#{acknowledger := {Module, Consumer, Data}}, Pipeline#pipeline{messages = Messages#{Id => Data}, lanes = Lanes}}.
 
 -spec settled([id()], t()) -> t().
-settled(Ids, #pipeline{messages = Messages} = Pipeline) -> Pipeline#pipeline{messages = maps:without(Ids, Messages)}.
+settled(Ids, Pipeline) -> lists:foldl(fun forget/2, Pipeline, Ids).
+
+forget(Id, #pipeline{messages = Messages, lanes = Lanes} = Pipeline) ->
+    case maps:take(Id, Messages) of
+        {#{lane := Lane}, Others} -> Pipeline#pipeline{messages = Others, lanes = hstreamdb_lanes:free(Lane, Lanes)};
+        error -> Pipeline
+    end.
 
 -spec is_empty(t()) -> boolean().
 is_empty(#pipeline{messages = Messages}) -> map_size(Messages) =:= 0.
@@ -88,7 +103,7 @@ finished(Pipeline) -> [Id || {#{id := Id}, Place} <- places(Pipeline), fate(Plac
 
 %% Forgets the messages of a consumer that has ended.
 -spec clear(t()) -> t().
-clear(Pipeline) -> Pipeline#pipeline{messages = #{}, search = none}.
+clear(#pipeline{options = Options} = Pipeline) -> Pipeline#pipeline{messages = #{}, lanes = hstreamdb_lanes:new(Options), search = none}.
 
 %% Handles any message of the producer, and returns the messages that are now known to be lost.
 -spec handle_info(term(), t()) -> {[{ack_data(), fate()}], t()}.

@@ -14,6 +14,8 @@ broadway_test_() ->
     {setup, fun load_message/0, fun(_) -> code:delete(?MESSAGE) end,
         hstreamdb_queue:suite([
             {"messages follow the demand, and are settled by their status", fun settled/1},
+            {"a key keeps to one stage, and runs again from its failed message", fun ordered/1},
+            {"messages without an order go to the least busy processor, and fill batches", fun unordered/1},
             {"the data of a structured record is its value", fun native/1},
             {"a record that the codec refuses takes no demand", fun invalid/1},
             {"a job queue gets an invalid record as a dead letter at once", fun invalid_job/1},
@@ -74,7 +76,7 @@ stop(Queue, State) ->
     finish(Queue).
 
 settled(Url) ->
-    #{name := Name} = Queue = new(Url, #{}),
+    #{name := Name} = Queue = new(Url, #{order => none}),
     append(Queue, [<<Letter>> || Letter <- "abcdef"]),
     {[A, B], Idle} = take(2, start(Queue, [], 2)),
     ?assertMatch(#{'__struct__' := ?MESSAGE, data := <<"a">>, metadata := #{key := <<"k">>, subscription := Name, consumer := _}}, A),
@@ -87,6 +89,42 @@ settled(Url) ->
     {Again, Last} = take(2, State),
     ?assertEqual([{<<"b">>, 2}, {<<"e">>, 1}], counts(Again)),
     ?assertError({wrong_option, on_failure, skip, _}, failed(A, ok, skip)),
+    stop(Queue, Last).
+
+%% Starts a pipeline with three processors and two batch processors. Also returns a function that gives a message's two.
+start_partitioned(Queue) ->
+    Stages = [{processors, [{default, [{concurrency, 3}]}]}, {batchers, [{default, [{concurrency, 2}, {batch_size, 3}]}]}],
+    {[], Options} = hstreamdb_broadway:prepare_for_start(?MODULE, [{producer, [{module, {hstreamdb_broadway, []}}]} | Stages]),
+    Partition = fun(Kind, Message) ->
+        [{default, Stage}] = proplists:get_value(Kind, Options),
+        (proplists:get_value(partition_by, Stage))(Message) rem proplists:get_value(concurrency, Stage)
+    end,
+    {start(Queue, [{broadway, Options}], 100), fun(Message) -> {Partition(processors, Message), Partition(batchers, Message)} end}.
+
+ordered(Url) ->
+    Queue = new(Url, #{backoff_base_ms => 10}),
+    append(Queue, [<<Letter>> || Letter <- "abcdef"]),
+    {Started, Stages} = start_partitioned(Queue),
+    {[A, B | Later] = Messages, State} = take(6, Started),
+    ?assertMatch([_], lists:usort(lists:map(Stages, Messages))),
+    ack([A, B#{status := {failed, busy}} | Later]),
+    {Retried, Next} = take(1, State),
+    ?assertEqual([{<<"b">>, 2}], counts(Retried)),
+    ack(Retried),
+    {Repeated, Last} = take(4, Next),
+    ?assertEqual(data(Later), data(Repeated)),
+    stop(Queue, Last).
+
+unordered(Url) ->
+    Queue = hstreamdb_queue:jobs(Url, #{}),
+    append(Queue, [<<Letter>> || Letter <- "abcdef"]),
+    {Started, Stages} = start_partitioned(Queue),
+    {[_, B, _, _, E, _] = Messages, State} = take(6, Started),
+    ?assertEqual([{0, 0}, {1, 0}, {2, 0}, {0, 1}, {1, 1}, {2, 1}], lists:map(Stages, Messages)),
+    ack([B, E]),
+    append(Queue, [<<"g">>, <<"h">>]),
+    {Further, Last} = take(2, State),
+    ?assertEqual([{1, 0}, {1, 0}], lists:map(Stages, Further)),
     stop(Queue, Last).
 
 native(Url) ->

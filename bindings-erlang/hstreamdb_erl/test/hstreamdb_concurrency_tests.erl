@@ -34,7 +34,7 @@ concurrency_test_() ->
         {"unordered records of one batch fill all workers, which have their own states", fun unordered/1},
         {"workers keep the order of a shard", fun by_shard/1},
         {"workers keep the order of each key", fun by_key/1},
-        {"batches run concurrently, but not in order by key", fun batches/1},
+        {"batches without an order run concurrently", fun batches/1},
         {"a worker that stops or crashes ends the consumer with its reason", fun worker_exits/1},
         {"a shutdown cancels the calls and waits for them", fun shutdown/1},
         {"a handler that outlasts a stop or its consumer is killed", fun no_orphans/1},
@@ -96,7 +96,7 @@ remaining(#{client := Client, name := Name} = Queue, Count) ->
 inline(Url) ->
     Queue = new(Url, #{}),
     append(Queue, letters("ab")),
-    Process = start(Queue, #{ordered => false}, held()),
+    Process = start(Queue, #{}, held()),
     ?assertEqual(Process, await(init)),
     [release([{Payload, 1, Process} = await(call)]) || Payload <- letters("ab")],
     ok = gen_server:stop(Process),
@@ -104,9 +104,9 @@ inline(Url) ->
     finish(Queue).
 
 unordered(Url) ->
-    Queue = new(Url, #{}),
+    Queue = new(Url, #{order => none}),
     append(Queue, letters("abcdefgh")),
-    Process = start(Queue, #{concurrency => 4, ordered => false}, held()),
+    Process = start(Queue, #{concurrency => 4}, held()),
     Workers = await(init, 4),
     ?assertNot(lists:member(Process, Workers)),
     Round = fun(Expected) ->
@@ -140,7 +140,7 @@ append_keyed(#{client := Client, name := Name}, Keys, Steps) ->
 by_key(Url) ->
     Queue = new(Url, #{}),
     append_keyed(Queue, "abc", "12"),
-    start(Queue, #{<<"concurrency">> => 8, order_by => key}, held()),
+    start(Queue, #{<<"concurrency">> => 8}, held()),
     Round = fun(Step) ->
         Calls = await(call, 3),
         assert_quiet(call),
@@ -157,11 +157,9 @@ start_batches(Queue, Options) ->
 
 batches(Url) ->
     process_flag(trap_exit, true),
-    Queue = new(Url, #{}),
+    Queue = new(Url, #{order => none}),
     [append(Queue, [Payload]) || Payload <- letters("ab")],
-    Refused = start_batches(Queue, #{when_refused => stop, handler => #{concurrency => 2, order_by => key}}),
-    ?assertMatch({shutdown, #{kind := invalid_argument}}, exit_reason(Refused)),
-    Process = start_batches(Queue, #{on_crash => exit, handler => #{concurrency => 2, ordered => false}}),
+    Process = start_batches(Queue, #{on_crash => exit, handler => #{concurrency => 2}}),
     [{<<"a">>, 1, First}, {<<"b">>, 1, Second}] = await(call, 2),
     First ! {run, fun() -> exit(on_purpose) end},
     Second ! {run, fun() -> until_cancelled(), exit(cancelled) end},
@@ -172,9 +170,9 @@ batches(Url) ->
 worker_exits(Url) ->
     process_flag(trap_exit, true),
     Run = fun({End, Reason}) ->
-        Queue = new(Url, #{}),
+        Queue = new(Url, #{order => none}),
         append(Queue, letters("abc")),
-        Process = start(Queue, #{concurrency => 2, ordered => false, on_error => acknowledge}, held()),
+        Process = start(Queue, #{concurrency => 2, on_error => acknowledge}, held()),
         [{<<"a">>, 1, First}, {<<"b">>, 1, Second}] = await(call, 2),
         First ! {run, End},
         Second ! {run, fun until_cancelled/0},
@@ -188,9 +186,9 @@ shutdown(Url) ->
     process_flag(trap_exit, true),
     ?assertNot(hstreamdb:is_cancelled()),
     Run = fun(Concurrency) ->
-        Queue = new(Url, #{max_deliveries => 1}),
+        Queue = new(Url, #{max_deliveries => 1, order => none}),
         append(Queue, letters("abc")),
-        Process = start(Queue, #{concurrency => Concurrency, ordered => false, on_error => reject}, held()),
+        Process = start(Queue, #{concurrency => Concurrency, on_error => reject}, held()),
         Calls = await(call, Concurrency),
         [Worker ! {run, fun() -> until_cancelled(), {error, cancelled} end} || {_, _, Worker} <- Calls],
         exit(Process, shutdown),

@@ -25,7 +25,7 @@ terminate(Reason, {Test, _}) -> Test ! {terminate, Reason}.
 
 crash_test_() ->
     hstreamdb_queue:suite([
-        {"a process that a failed call has linked to costs one attempt, even with skip", fun link_of_call/1},
+        {"a linked process that crashes during a call costs one attempt, even with skip", fun link_of_call/1},
         {"a process that the module depends on ends the consumer", fun link_of_module/1},
         {"crashed batches keep their cause, and do not end the consumer", fun default_batches/1},
         {"with skip, crashed batches take one restart from a supervisor", fun supervised_batches/1},
@@ -65,7 +65,8 @@ link_of_call(Url) ->
         run(2, fun() -> exit(Test ! {helper, helper()}) end),
         Helper = await(helper),
         append(Queue, [<<"b">>]),
-        Last = run(1, fun() -> kill(Helper, late) =/= kill(helper(), tolerated) end),
+        run(1, fun() -> is_pid(kill(helper(), crashed)) end),
+        Last = run(2, fun() -> kill(Helper, late) =/= kill(helper(), shutdown) end),
         ?assert(gen_server:call(Last, state, ?HANG_MS)),
         ok = gen_server:stop(Process),
         finish(Queue)

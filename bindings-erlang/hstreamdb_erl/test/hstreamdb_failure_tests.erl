@@ -89,7 +89,7 @@ linked(Url) ->
     append(Queue, [<<"a">>, <<"marker">>]),
     ok = logger:add_handler(linked, hstreamdb_test_log, #{config => self()}),
     Crash = fun() -> receive _ -> exit({no_stock, [{shop, order, 1, []}]}) end end,
-    Process = start(Queue, #{handler => #{hold_key_ms => 0}}, fun
+    Process = start(Queue, #{}, fun
         (#{payload := <<"a">>}) -> gen_server:call(spawn_link(Crash), order, infinity);
         (_) -> {error, marker}
     end),

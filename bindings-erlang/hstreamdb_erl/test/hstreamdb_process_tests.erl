@@ -49,8 +49,8 @@ names(Url) ->
 
 crashed(Url) ->
     process_flag(trap_exit, true),
-    Queue = new(Url, #{max_deliveries => 1}),
-    Process = start(Queue, #{handler => #{concurrency => 2, ordered => false}, close_ms => infinity}),
+    Queue = new(Url, #{max_deliveries => 1, order => none}),
+    Process = start(Queue, #{handler => #{concurrency => 2}, close_ms => infinity}),
     Process ! block,
     Workers = [await(blocked), await(blocked)],
     append(Queue, [<<"a">>, <<"b">>]),

@@ -354,6 +354,11 @@ fn is_job_queue(consumer: ResourceArc<ConsumerResource>) -> bool {
     consumer.get().is_ok_and(|consumer| handlers::is_job_queue(&consumer))
 }
 
+#[rustler::nif]
+fn needs_key_lanes(consumer: ResourceArc<ConsumerResource>) -> bool {
+    consumer.get().is_ok_and(|consumer| handlers::needs_key_lanes(&consumer))
+}
+
 /// Returns the delay from `nack_backoff_ms` after this many deliveries, or `nil` if the option is 0.
 #[rustler::nif]
 fn nack_delay_ms(consumer: ResourceArc<ConsumerResource>, delivery_count: u32) -> Option<u64> {

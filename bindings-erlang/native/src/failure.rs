@@ -75,10 +75,8 @@ pub struct ProcessRules {
 }
 
 impl ProcessRules {
-    /// If the run `holds_keys`, it nacks by itself, and a nack from here would give up the record's place.
-    pub fn of(options: &RunOptions, holds_keys: bool) -> Self {
-        let on_error =
-            if holds_keys { FailureAction::Nack(None) } else { options.last_action(FailureReason::Error) };
+    pub fn of(options: &RunOptions) -> Self {
+        let on_error = options.last_action(FailureReason::Error);
         ProcessRules { retries: handlers::retries(options), on_error }
     }
 

@@ -15,7 +15,7 @@ use hstreamdb::{
     Consumer, HandlerContext, HandlerResult, ReceivedBatch, ReceivedRecord, RunOptions,
     bindings::{
         ConsumerSink as _,
-        handlers::{holds_keys, with_lasting_calls, with_reported_calls},
+        handlers::{with_lasting_calls, with_reported_calls},
         with_worker_spawner,
     },
 };
@@ -50,7 +50,7 @@ fn run<'a>(
     let handling = options_from(handling);
     attach(env, &codec, native, move |owner| async move {
         let handling = set_all(RunOptions::new(), handling, |to, name, value| to.set(name, value))?;
-        let rules = ProcessRules::of(&handling, per_record && holds_keys(&handling));
+        let rules = ProcessRules::of(&handling);
         let handling = rules.apply_to(with_reported_calls(handling));
         // A stop kills the calls of other processes, but not those that run in the owner.
         let has_workers = watchdog.is_some_and(|(_, workers, _)| workers > 0);

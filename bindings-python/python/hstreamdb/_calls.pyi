@@ -329,18 +329,20 @@ class ClientCalls:
           support.
         - `backoff_max_ms=0`: Maximum delay before a redelivery. It needs backoff_base_ms, and must not be
           less. 0: 10 minutes, or backoff_base_ms if that is longer.
-        - `strict_order=False`: Deliver a record only when all earlier records of its key are acknowledged
-          or dead-lettered, so that no record overtakes a failed one. Records without a key share one key.
-          Requires server support.
+        - `order`: key: a record starts only when the earlier records of its key are settled, or ahead of it
+          in the same batch or loop. none: records wait for no other, and all handlers run at once. The
+          default is key, or none on a shared subscription. Any other value requires server support. One of
+          `"key"`, `"none"`.
+        - `strict_order=False`: Set the order to key for all consumers, including upstream's. Requires
+          server support.
         - `shared=False`: Let all consumers share every shard, instead of assigning each shard to one
-          consumer. Records then run in no order, or with strict_order in order per key. Requires server
-          support.
+          consumer. Records then run in no order, unless the order is key. Requires server support.
         - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,
           beyond the retention time and the size limit. A trim of held records needs force. Requires server
           support, and the right to manage the stream.
         - `if_not_exists=True`: Succeed if the subscription exists, and leave it unchanged. If its stream,
-          or a given strict_order or shared, differs, the call fails. If another given option differs, the
-          client logs a warning.
+          or a given order or sharing, differs, the call fails. If another given option differs, the client
+          logs a warning.
         - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
           consumers. The server splits larger batches. 0: nothing is delivered.
         - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
@@ -503,6 +505,7 @@ class ClientCalls:
         hold_records: Optional[bool] = None,
         backoff_on_lost_worker: Optional[bool] = None,
         shared: Optional[bool] = None,
+        order: Optional[Literal["key", "none"]] = None,
         strict_order: Optional[bool] = None,
         resume: Optional[bool] = None,
         timeout: Optional[Seconds] = None,
@@ -510,10 +513,12 @@ class ClientCalls:
         """Changes the settings of a subscription, also while consumers run. The arguments are the options of
         `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the
         limit, and also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes
-        the back-off. If one argument is invalid, nothing changes. `shared` and `strict_order` change only
+        the back-off. If one argument is invalid, nothing changes. The sharing and the order change only
         while no consumer is attached. With `backoff_on_lost_worker`, a record that was running at two lost
         workers waits for the back-off. A `max_unacked_records` of 0 pauses delivery, and `resume` restores
         the limit from before the pause.
+
+        `order`: `"key"`, `"none"`.
 
         Result: `SubscriptionSettings`.
 
@@ -1527,18 +1532,20 @@ class SyncClientCalls:
           support.
         - `backoff_max_ms=0`: Maximum delay before a redelivery. It needs backoff_base_ms, and must not be
           less. 0: 10 minutes, or backoff_base_ms if that is longer.
-        - `strict_order=False`: Deliver a record only when all earlier records of its key are acknowledged
-          or dead-lettered, so that no record overtakes a failed one. Records without a key share one key.
-          Requires server support.
+        - `order`: key: a record starts only when the earlier records of its key are settled, or ahead of it
+          in the same batch or loop. none: records wait for no other, and all handlers run at once. The
+          default is key, or none on a shared subscription. Any other value requires server support. One of
+          `"key"`, `"none"`.
+        - `strict_order=False`: Set the order to key for all consumers, including upstream's. Requires
+          server support.
         - `shared=False`: Let all consumers share every shard, instead of assigning each shard to one
-          consumer. Records then run in no order, or with strict_order in order per key. Requires server
-          support.
+          consumer. Records then run in no order, unless the order is key. Requires server support.
         - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,
           beyond the retention time and the size limit. A trim of held records needs force. Requires server
           support, and the right to manage the stream.
         - `if_not_exists=True`: Succeed if the subscription exists, and leave it unchanged. If its stream,
-          or a given strict_order or shared, differs, the call fails. If another given option differs, the
-          client logs a warning.
+          or a given order or sharing, differs, the call fails. If another given option differs, the client
+          logs a warning.
         - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
           consumers. The server splits larger batches. 0: nothing is delivered.
         - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
@@ -1689,6 +1696,7 @@ class SyncClientCalls:
         hold_records: Optional[bool] = None,
         backoff_on_lost_worker: Optional[bool] = None,
         shared: Optional[bool] = None,
+        order: Optional[Literal["key", "none"]] = None,
         strict_order: Optional[bool] = None,
         resume: Optional[bool] = None,
         timeout: Optional[Seconds] = None,
@@ -1696,10 +1704,12 @@ class SyncClientCalls:
         """Changes the settings of a subscription, also while consumers run. The arguments are the options of
         `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the
         limit, and also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes
-        the back-off. If one argument is invalid, nothing changes. `shared` and `strict_order` change only
+        the back-off. If one argument is invalid, nothing changes. The sharing and the order change only
         while no consumer is attached. With `backoff_on_lost_worker`, a record that was running at two lost
         workers waits for the back-off. A `max_unacked_records` of 0 pauses delivery, and `resume` restores
         the limit from before the pause.
+
+        `order`: `"key"`, `"none"`.
 
         Result: `SubscriptionSettings`.
 

@@ -45,7 +45,7 @@ The next call does not wait for receipts, and `retries` do not apply to them.
 A failed %(what)s returns after a growing delay, and concurrent record handlers keep the order of each key. In a test or
 a script, pass `until_caught_up=True`: the run then ends after the stored records, and raises a handler's failure.
 
-Takes the handler options, including `concurrency` (default 1), `ordered`, `order_by`, `retries`, `on_error`,
+Takes the handler options, including `concurrency` (default 1), `retries`, `on_error`,
 `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For `run`, `batch_max_records`,
 `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With `with_context`, the handler receives a
 `HandlerContext` as its second argument. Handlers see the caller's context variables.

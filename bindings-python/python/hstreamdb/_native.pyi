@@ -760,6 +760,8 @@ class Client(ClientCalls):
         Each row is a `dict`, or the value of the `codec`. A dict has `datetime`, `date`, `time`,
         `timedelta`, `Decimal` and `bytes` values.
 
+        `timeout` limits the whole call, in seconds.
+
         Issues the server's warnings as `QueryWarning`. Raises the statement's error, which has a
         `sqlstate`, `CodecError` for an invalid row, or `OutcomeUnknownError` if a change was sent and no
         response arrived.
@@ -1024,6 +1026,8 @@ class SyncClient(SyncClientCalls):
 
         Each row is a `dict`, or the value of the `codec`. A dict has `datetime`, `date`, `time`,
         `timedelta`, `Decimal` and `bytes` values.
+
+        `timeout` limits the whole call, in seconds.
 
         Issues the server's warnings as `QueryWarning`. Raises the statement's error, which has a
         `sqlstate`, `CodecError` for an invalid row, or `OutcomeUnknownError` if a change was sent and no
@@ -1568,9 +1572,9 @@ class Consumer(Generic[_T]):
         key. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored records,
         and raises a handler's failure.
 
-        Takes the handler options, including `concurrency` (default 1), `ordered`, `order_by`, `retries`,
-        `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For
-        `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With
+        Takes the handler options, including `concurrency` (default 1), `retries`, `on_error`,
+        `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For `run`,
+        `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With
         `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
         caller's context variables.
 
@@ -1626,9 +1630,9 @@ class Consumer(Generic[_T]):
         key. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored records,
         and raises a handler's failure.
 
-        Takes the handler options, including `concurrency` (default 1), `ordered`, `order_by`, `retries`,
-        `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For
-        `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With
+        Takes the handler options, including `concurrency` (default 1), `retries`, `on_error`,
+        `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For `run`,
+        `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With
         `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
         caller's context variables.
 
@@ -1816,9 +1820,9 @@ class SyncConsumer(Generic[_T]):
         key. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored records,
         and raises a handler's failure.
 
-        Takes the handler options, including `concurrency` (default 1), `ordered`, `order_by`, `retries`,
-        `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For
-        `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With
+        Takes the handler options, including `concurrency` (default 1), `retries`, `on_error`,
+        `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For `run`,
+        `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With
         `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
         caller's context variables.
 
@@ -1874,9 +1878,9 @@ class SyncConsumer(Generic[_T]):
         key. In a test or a script, pass `until_caught_up=True`: the run then ends after the stored records,
         and raises a handler's failure.
 
-        Takes the handler options, including `concurrency` (default 1), `ordered`, `order_by`, `retries`,
-        `on_error`, `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For
-        `run`, `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With
+        Takes the handler options, including `concurrency` (default 1), `retries`, `on_error`,
+        `call_timeout_ms`, `max_ack_extension_ms`, `stop_grace_ms` and `stop_timeout_ms`. For `run`,
+        `batch_max_records`, `batch_max_bytes` and `batch_max_wait_ms` set the size of a batch. With
         `with_context`, the handler receives a `HandlerContext` as its second argument. Handlers see the
         caller's context variables.
 

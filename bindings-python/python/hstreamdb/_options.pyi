@@ -95,13 +95,10 @@ class ConsumerOptions(TypedDict, total=False):
 
 class HandlerOptions(TypedDict, total=False):
     concurrency: Union[int, None]
-    ordered: Union[bool, None]
-    order_by: Union[Literal["shard", "key", "auto"], None]
     batch_max_records: Union[int, None]
     batch_max_bytes: Union[int, None]
     batch_max_wait_ms: Union[int, timedelta, None]
     retries: Union[int, None]
-    hold_key_ms: Union[int, timedelta, None]
     on_error: Union[Literal["skip", "acknowledge", "stop", "nack", "reject"], None]
     call_timeout_ms: Union[int, timedelta, None]
     until_caught_up: Union[bool, None]
@@ -151,6 +148,7 @@ class SubscriptionOptions(TypedDict, total=False):
     dead_letter_stream: Union[str, None]
     backoff_base_ms: Union[int, timedelta, None]
     backoff_max_ms: Union[int, timedelta, None]
+    order: Union[Literal["key", "none"], None]
     strict_order: Union[bool, None]
     shared: Union[bool, None]
     hold_records: Union[bool, None]

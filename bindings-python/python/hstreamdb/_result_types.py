@@ -305,8 +305,8 @@ class _SubscriptionPolicy(NamedTuple):
     backoff_base_ms: int
     #: Maximum milliseconds before a redelivery, or 0 for the default.
     backoff_max_ms: int
-    #: Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
-    strict_order: bool
+    #: Whether a record waits for the earlier records of its key. One of `"key"`, `"none"`.
+    order: str
 
 
 class SubscriptionPolicy(_SubscriptionPolicy):
@@ -315,6 +315,8 @@ class SubscriptionPolicy(_SubscriptionPolicy):
     The tuple has the first 6 fields. The others are only attributes.
     """
 
+    #: Whether that order also applies if the subscription is shared, and to upstream's consumers.
+    strict_order: bool = False
     #: Whether all consumers share every shard.
     shared: bool = False
     #: Whether the stream keeps its records until the subscription has acknowledged them.
@@ -329,7 +331,8 @@ class SubscriptionPolicy(_SubscriptionPolicy):
         dead_letter_stream: Optional[str],
         backoff_base_ms: int,
         backoff_max_ms: int,
-        strict_order: bool,
+        order: str,
+        strict_order: bool = False,
         shared: bool = False,
         hold_records: bool = False,
         job_queue: bool = False,
@@ -341,8 +344,9 @@ class SubscriptionPolicy(_SubscriptionPolicy):
             dead_letter_stream,
             backoff_base_ms,
             backoff_max_ms,
-            strict_order,
+            order,
         )
+        result.strict_order = strict_order
         result.shared = shared
         result.hold_records = hold_records
         result.job_queue = job_queue
@@ -530,6 +534,10 @@ class BlockingRecord(NamedTuple):
     due_ms: Optional[int]
     #: Number of records of its key that wait for it.
     held_back_records: int
+    #: If it has failed and holds back others, the milliseconds since its first failure.
+    stalled_ms: Optional[int]
+    #: The error of its last failed attempt, if the token may read the stream.
+    last_error: Optional[str]
 
 
 class _SubscriptionStatus(NamedTuple):

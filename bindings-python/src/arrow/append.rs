@@ -224,7 +224,7 @@ impl TableAppend {
     fn wait_for_oldest(&self, py: Python<'_>, window: &mut Window) -> PyResult<()> {
         let outcome = window.parts.front_mut().and_then(|part| part.outcome.take());
         let cancel = self.cancel.clone();
-        let outcome = blocking::run(py, self.caller.runtime(), async move {
+        let outcome = blocking::run(py, self.caller.runtime(), None, async move {
             let Some(outcome) = outcome else { return Ok(None) };
             tokio::select! {
                 outcome = outcome => Ok(outcome.ok()),

@@ -30,7 +30,7 @@ impl FitRequest {
     pub fn begin(&self, py: Python<'_>, cancel: CancelToken) -> PyResult<Option<Fitting>> {
         let options = self.options(py)?;
         let lookup = Arc::clone(&self.lookup);
-        let found = blocking::run(py, self.caller.runtime(), async move {
+        let found = blocking::run(py, self.caller.runtime(), None, async move {
             tokio::select! {
                 found = lookup.find(options) => found,
                 () = cancel.cancelled() => Ok(None),

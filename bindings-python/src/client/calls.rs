@@ -402,18 +402,20 @@ impl ClientBase {
     ///   support.
     /// - `backoff_max_ms=0`: Maximum delay before a redelivery. It needs backoff_base_ms, and must not be
     ///   less. 0: 10 minutes, or backoff_base_ms if that is longer.
-    /// - `strict_order=False`: Deliver a record only when all earlier records of its key are acknowledged
-    ///   or dead-lettered, so that no record overtakes a failed one. Records without a key share one key.
-    ///   Requires server support.
+    /// - `order`: key: a record starts only when the earlier records of its key are settled, or ahead of it
+    ///   in the same batch or loop. none: records wait for no other, and all handlers run at once. The
+    ///   default is key, or none on a shared subscription. Any other value requires server support. One of
+    ///   `"key"`, `"none"`.
+    /// - `strict_order=False`: Set the order to key for all consumers, including upstream's. Requires
+    ///   server support.
     /// - `shared=False`: Let all consumers share every shard, instead of assigning each shard to one
-    ///   consumer. Records then run in no order, or with strict_order in order per key. Requires server
-    ///   support.
+    ///   consumer. Records then run in no order, unless the order is key. Requires server support.
     /// - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,
     ///   beyond the retention time and the size limit. A trim of held records needs force. Requires server
     ///   support, and the right to manage the stream.
     /// - `if_not_exists=True`: Succeed if the subscription exists, and leave it unchanged. If its stream,
-    ///   or a given strict_order or shared, differs, the call fails. If another given option differs, the
-    ///   client logs a warning.
+    ///   or a given order or sharing, differs, the call fails. If another given option differs, the client
+    ///   logs a warning.
     /// - `max_unacked_records=10000`: Maximum number of delivered, unacknowledged records across all
     ///   consumers. The server splits larger batches. 0: nothing is delivered.
     /// - `redeliver_on_disconnect=False`: When a consumer leaves or loses its connection, redeliver its
@@ -626,10 +628,12 @@ impl ClientBase {
     /// Changes the settings of a subscription, also while consumers run. The arguments are the options of
     /// `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the
     /// limit, and also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes
-    /// the back-off. If one argument is invalid, nothing changes. `shared` and `strict_order` change only
+    /// the back-off. If one argument is invalid, nothing changes. The sharing and the order change only
     /// while no consumer is attached. With `backoff_on_lost_worker`, a record that was running at two lost
     /// workers waits for the back-off. A `max_unacked_records` of 0 pauses delivery, and `resume` restores
     /// the limit from before the pause.
+    ///
+    /// `order`: `"key"`, `"none"`.
     ///
     /// Result: `SubscriptionSettings`.
     ///
@@ -637,7 +641,7 @@ impl ClientBase {
     /// another sharing or order of a queue, or while there are consumers; `InvalidArgumentError` if no
     /// setting is given or one is invalid; `UnimplementedError`; `OutcomeUnknownError`; or, like every
     /// call, `UnavailableError`, `TimeoutError` or `ClosedError`.
-    #[pyo3(signature = (subscription, *, ack_timeout_secs = None, max_unacked_records = None, redeliver_on_disconnect = None, max_deliveries = None, dead_letter_stream = None, backoff_base_ms = None, backoff_max_ms = None, hold_records = None, backoff_on_lost_worker = None, shared = None, strict_order = None, resume = None, timeout = None))]
+    #[pyo3(signature = (subscription, *, ack_timeout_secs = None, max_unacked_records = None, redeliver_on_disconnect = None, max_deliveries = None, dead_letter_stream = None, backoff_base_ms = None, backoff_max_ms = None, hold_records = None, backoff_on_lost_worker = None, shared = None, order = None, strict_order = None, resume = None, timeout = None))]
     fn alter_subscription<'py>(
         &self,
         py: Python<'py>,
@@ -652,6 +656,7 @@ impl ClientBase {
         hold_records: Option<bool>,
         backoff_on_lost_worker: Option<bool>,
         shared: Option<bool>,
+        order: Option<String>,
         strict_order: Option<bool>,
         resume: Option<bool>,
         timeout: Option<Seconds>,
@@ -673,6 +678,7 @@ impl ClientBase {
             hold_records,
             backoff_on_lost_worker,
             shared,
+            order,
             strict_order,
             resume
         ];

@@ -2,7 +2,11 @@
 
 use super::ClientBase;
 use crate::{
-    codec::Codec, dict_decoder::DictDecoder, parameters::parameters_of, reports, row_codec, row_values,
+    codec::Codec,
+    dict_decoder::DictDecoder,
+    durations::{self, Seconds},
+    parameters::parameters_of,
+    reports, row_codec, row_values,
 };
 use hstreamdb::{Error, ErrorKind, ReceivedBatch, bindings::QueryDelivery};
 use pyo3::{IntoPyObjectExt as _, prelude::*};
@@ -20,16 +24,20 @@ impl ClientBase {
     /// Each row is a `dict`, or the value of the `codec`. A dict has `datetime`, `date`, `time`, `timedelta`,
     /// `Decimal` and `bytes` values.
     ///
+    /// `timeout` limits the whole call, in seconds.
+    ///
     /// Issues the server's warnings as `QueryWarning`. Raises the statement's error, which has a `sqlstate`,
     /// `CodecError` for an invalid row, or `OutcomeUnknownError` if a change was sent and no response arrived.
-    #[pyo3(signature = (sql, params = None, *, codec = None))]
+    #[pyo3(signature = (sql, params = None, *, codec = None, timeout = None))]
     fn execute<'py>(
         &self,
         py: Python<'py>,
         sql: String,
         params: Option<&Bound<'_, PyAny>>,
         codec: Option<&Bound<'_, PyAny>>,
+        timeout: Option<Seconds>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        let timeout = durations::timeout(timeout)?;
         let client = self.connection.get(py)?;
         let parameters = params.map(parameters_of).transpose()?.unwrap_or_default();
         let core = client.core.clone();
@@ -38,7 +46,7 @@ impl ClientBase {
             let result = QueryDelivery::execute(&core, &sql, &parameters).await?;
             Ok((all_batches(&result).await?, result))
         };
-        client.caller.call(py, outcome, move |py, (batches, result)| {
+        client.caller.call_within(py, timeout, outcome, move |py, (batches, result)| {
             let mut warnings = Vec::new();
             for warning in result.take_warnings() {
                 let warning = reports::query_warning(py, warning)?;

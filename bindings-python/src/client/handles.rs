@@ -45,7 +45,7 @@ impl ClientBase {
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
         let client = self.connection.get(py)?;
-        let builder = self.core_for_opening(&client).producer(stream);
+        let builder = self.core_for_calls(&client).producer(stream);
         let builder = arguments::apply(py, builder, options, ProducerBuilder::set)?;
         ProducerBase::make(py, builder, &client.core, &client.caller, stream, Codec::of(codec)?, on_batch)
     }
@@ -68,8 +68,12 @@ impl ClientBase {
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
         let client = self.connection.get(py)?;
-        let builder =
-            arguments::apply(py, client.core.consumer(subscription), options, ConsumerBuilder::set)?;
+        let builder = arguments::apply(
+            py,
+            self.core_for_calls(&client).consumer(subscription),
+            options,
+            ConsumerBuilder::set,
+        )?;
         ConsumerBase::make(py, builder, &client.caller, subscription, Codec::of(codec)?, on_event)
     }
 
@@ -156,7 +160,7 @@ impl ClientBase {
         options: Option<&Bound<'_, PyDict>>,
     ) -> PyResult<Py<PyAny>> {
         let client = self.connection.get(py)?;
-        let builder = self.core_for_opening(&client).polled_reader(stream, shard_id);
+        let builder = self.core_for_calls(&client).polled_reader(stream, shard_id);
         let builder = arguments::apply(py, builder, options, PolledReaderBuilder::set)?;
         PolledReaderBase::make(py, builder, &client.caller, stream, shard_id)
     }

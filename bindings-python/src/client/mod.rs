@@ -161,12 +161,12 @@ impl ClientBase {
         let timeout = durations::timeout(timeout)?;
         let client = self.connection.get(py)?;
         let result = resources::result_of(name, &given);
-        let call = client.core.prepare_call(timeout, name, given);
+        let call = self.core_for_calls(&client).prepare_call(timeout, name, given);
         client.caller.call(py, call.map_err(|error| arguments::refusal(py, &error))?, result)
     }
 
-    /// Returns the core client that opens producers and readers. That of the upstream API fails promptly in an outage.
-    fn core_for_opening<'a>(&self, client: &'a Connection) -> Cow<'a, hstreamdb::Client> {
+    /// Returns the core client with the behaviour that the programs of this API expect.
+    fn core_for_calls<'a>(&self, client: &'a Connection) -> Cow<'a, hstreamdb::Client> {
         if self.is_upstream { Cow::Owned(upstream_client(&client.core)) } else { Cow::Borrowed(&client.core) }
     }
 

@@ -42,7 +42,7 @@ impl ClientBase {
             }
             None => (batch, None),
         };
-        let appending = append_batch(&self.core_for_opening(&client), &stream, batch, options);
+        let appending = append_batch(&self.core_for_calls(&client), &stream, batch, options);
         let call = async move {
             let outcome = appending.await;
             if let Some(span) = span {

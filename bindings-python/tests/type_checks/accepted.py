@@ -101,7 +101,7 @@ async def handlers(consumer: hstreamdb.Consumer[Created], producer: Producer[Cre
     async def decide(failure: HandlerFailure) -> Union[Literal["reject"], timedelta]:
         return "reject" if failure.tries > 3 else SECOND
 
-    await consumer.run_records(handle, concurrency=4, order_by="key", on_error="nack", on_failure=decide)
+    await consumer.run_records(handle, concurrency=4, on_error="nack", on_failure=decide)
     await consumer.run_records(functools.partial(handle, factor=2), on_failure=lambda _: "stop")
     await consumer.run_records(with_context, with_context=True)
     await consumer.run_records(lambda record: producer.append(record.value()))

@@ -47,7 +47,7 @@ pub use jobs::{
     CancelJobOptions, CancelOutcome, JobDetails, JobInfo, JobPage, JobState, JobStatus, ListJobsOptions,
 };
 pub use lookups::ResourceKind;
-pub use policy::SubscriptionPolicy;
+pub use policy::{Order, SubscriptionPolicy};
 pub use producer_names::ProducerName;
 pub use queries::{ParsedSql, QueryInfo, QueryKind, TaskState};
 pub use queues::{QueueInfo, QueueOptions};

@@ -1,5 +1,6 @@
 //! The redelivery policy of a subscription: the settings that the upstream protocol lacks.
 
+use crate::named_enum::named_enum;
 use crate::{
     client::Client,
     cluster::Target,
@@ -10,6 +11,31 @@ use crate::{
 use hstreamdb_proto::{management as wire, metadata};
 use std::collections::HashMap;
 use tonic::metadata::{BinaryMetadataValue, MetadataMap, MetadataValue};
+
+named_enum! {
+    /// The order in which the records of a subscription take effect.
+    #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+    pub enum Order {
+        /// A record starts only when the earlier records of its key are settled, or ahead of it in the same batch or loop.
+        #[default]
+        Key = "key",
+        /// Records wait for no other record.
+        None = "none",
+    }
+}
+
+impl Order {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Order::VARIANTS.iter().copied().find(|order| order.name() == name)
+    }
+
+    pub(super) fn to_wire(self) -> wire::Order {
+        match self {
+            Order::Key => wire::Order::Key,
+            Order::None => wire::Order::None,
+        }
+    }
+}
 
 described! {
     /// The settings of a subscription that control redelivery. Each field is the option of the same name.
@@ -26,7 +52,9 @@ described! {
         pub backoff_base_ms: u32,
         /// Maximum milliseconds before a redelivery, or 0 for the default.
         pub backoff_max_ms: u32,
-        /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
+        /// Whether a record waits for the earlier records of its key.
+        pub order: Order,
+        /// Whether that order also applies if the subscription is shared, and to upstream's consumers.
         pub strict_order: bool,
         /// Whether all consumers share every shard.
         pub shared: bool,
@@ -60,10 +88,18 @@ impl SubscriptionPolicy {
                 keys.insert(key, number.into());
             }
         }
+        if self.is_unordered() {
+            keys.insert(metadata::ORDER, MetadataValue::from_static(self.order.name()));
+        }
         if let Some(stream) = &self.dead_letter_stream {
             keys.insert_bin(metadata::DEAD_LETTER_STREAM, BinaryMetadataValue::from_bytes(stream.as_bytes()));
         }
         keys
+    }
+
+    /// Returns whether the order is off although the other settings would give one.
+    fn is_unordered(&self) -> bool {
+        self.order == Order::None && (self.strict_order || !self.shared)
     }
 
     /// Returns the names of the options that differ from the default.
@@ -74,6 +110,7 @@ impl SubscriptionPolicy {
             ("dead_letter_stream", self.dead_letter_stream.is_some()),
             ("backoff_base_ms", self.backoff_base_ms > 0),
             ("backoff_max_ms", self.backoff_max_ms > 0),
+            ("order", self.is_unordered()),
             ("strict_order", self.strict_order),
             ("shared", self.shared),
             ("hold_records", self.hold_records),
@@ -93,6 +130,7 @@ impl SubscriptionPolicy {
             dead_letter_stream: redelivery.dead_letter_stream,
             backoff_base_ms: milliseconds(queue.backoff_base_ms),
             backoff_max_ms: milliseconds(queue.backoff_max_ms),
+            order: if queue.effective_order() == wire::Order::None { Order::None } else { Order::Key },
             strict_order: queue.strict_order,
             shared: queue.shared,
             hold_records: policy.hold_records,

@@ -1,6 +1,6 @@
 //! Changes the settings of existing subscriptions.
 
-use super::policy::SubscriptionPolicy;
+use super::policy::{Order, SubscriptionPolicy};
 use crate::{client::Client, cluster::Target, error::Result, retry::Operation, value::described};
 use hstreamdb_proto::management as wire;
 
@@ -29,6 +29,7 @@ pub struct AlterSubscriptionOptions {
     pub(crate) hold_records: Option<bool>,
     pub(crate) backoff_on_lost_worker: Option<bool>,
     pub(crate) shared: Option<bool>,
+    pub(crate) order: Option<Order>,
     pub(crate) strict_order: Option<bool>,
     pub(crate) resume: Option<bool>,
 }
@@ -101,15 +102,19 @@ impl AlterSubscriptionOptions {
 
     /// Sets whether all consumers share every shard. No consumer may be attached, and the acknowledgements are kept.
     ///
-    /// To share a subscription without strict order, also set [`strict_order`](Self::strict_order): to true for order
-    /// per key, or to false for none.
+    /// To share a subscription, also set its [`order`](Self::order).
     pub fn shared(mut self, is_shared: bool) -> Self {
         self.shared = Some(is_shared);
         self
     }
 
-    /// Sets whether a record waits until all earlier records of its key are acknowledged or dead-lettered. No consumer
-    /// may be attached.
+    /// Sets whether a record waits for the earlier records of its key. No consumer may be attached.
+    pub fn order(mut self, order: Order) -> Self {
+        self.order = Some(order);
+        self
+    }
+
+    /// Sets the [`order`](Self::order) by key for all consumers, including upstream's. No consumer may be attached.
     pub fn strict_order(mut self, is_strict: bool) -> Self {
         self.strict_order = Some(is_strict);
         self
@@ -172,6 +177,7 @@ impl Client {
             backoff_on_lost_worker: options.backoff_on_lost_worker,
             shared: options.shared,
             strict_order: options.strict_order,
+            order: options.order.map(Order::to_wire).unwrap_or_default().into(),
             resume: options.resume.unwrap_or(false),
         };
         let operation = Operation::once("alter subscription");

@@ -88,14 +88,28 @@ described! {
         pub due_ms: Option<i64>,
         /// Number of records of its key that wait for it.
         pub held_back_records: u64 as Count,
+        /// If it has failed and holds back others, the milliseconds since its first failure.
+        pub stalled_ms: Option<i64>,
+        /// The error of its last failed attempt, if the token may read the stream.
+        pub last_error: Option<String>,
     }
 }
 
 fn blocking_record(record: wire::BlockingRecord) -> BlockingRecord {
-    let wire::BlockingRecord { record_id, key, state, attempts, consumer, due_ms, held_back_records } =
-        record;
+    let wire::BlockingRecord {
+        record_id,
+        key,
+        state,
+        attempts,
+        consumer,
+        due_ms,
+        held_back_records,
+        stalled_ms,
+        last_error,
+    } = record;
     let id = record_id.unwrap_or_default().into();
-    BlockingRecord { id, key, state, attempts, consumer, due_ms, held_back_records }
+    let stalled_ms = stalled_ms.map(u64::cast_signed);
+    BlockingRecord { id, key, state, attempts, consumer, due_ms, held_back_records, stalled_ms, last_error }
 }
 
 impl Client {

@@ -2,7 +2,7 @@
 
 use super::{
     idempotent::Existing,
-    policy::{Selection, SubscriptionPolicy},
+    policy::{Order, Selection, SubscriptionPolicy},
     timestamp_ms, whole_seconds,
 };
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
     value::{described, words},
 };
 use hstreamdb_proto::api::{self, SpecialOffset};
-use hstreamdb_proto::management::ChosenSubscriptionSettings;
+use hstreamdb_proto::management::{self as wire, ChosenSubscriptionSettings};
 use hstreamdb_proto::metadata::STORED_CHECKPOINTS;
 use std::time::Duration;
 use tonic::Request;
@@ -144,8 +144,15 @@ impl SubscriptionOptions {
         self
     }
 
-    /// Sets whether the server holds a record back until all earlier records of its key are acknowledged or
-    /// dead-lettered, so that no record overtakes a failed one. Default: false. Requires server support.
+    /// Sets whether a record waits for the earlier records of its key. Default: [`Order::Key`], or [`Order::None`] if the
+    /// subscription is [shared](Self::shared). Any other value requires server support.
+    pub fn order(mut self, order: Order) -> Self {
+        self.chosen.order = Some(order.to_wire());
+        self
+    }
+
+    /// Sets the [`order`](Self::order) by key for all consumers, including upstream's. Default: false. Requires server
+    /// support.
     pub fn strict_order(mut self, is_strict: bool) -> Self {
         self.chosen.strict_order = Some(is_strict);
         self
@@ -153,8 +160,7 @@ impl SubscriptionOptions {
 
     /// Sets whether all consumers share every shard, instead of each shard having one consumer. Default: false.
     ///
-    /// Records then run in no order, or with [`strict_order`](Self::strict_order) in order per key. Requires server
-    /// support.
+    /// Records then run in no order, unless you set an [`order`](Self::order). Requires server support.
     pub fn shared(mut self, is_shared: bool) -> Self {
         self.chosen.shared = Some(is_shared);
         self
@@ -170,7 +176,7 @@ impl SubscriptionOptions {
     /// Sets whether the call succeeds if the subscription exists, and leaves it unchanged. Default: true.
     ///
     /// The stream and the options that were set are compared with the subscription. Another stream,
-    /// [`strict_order`](Self::strict_order) or [`shared`](Self::shared) is an error. Other differences are logged as a
+    /// [`order`](Self::order) or [sharing](Self::shared) is an error. Other differences are logged as a
     /// `tracing` warning, or to stderr if the program has no subscriber.
     pub fn if_not_exists(mut self, may_exist: bool) -> Self {
         self.if_not_exists = Some(may_exist);
@@ -206,6 +212,7 @@ impl SubscriptionOptions {
             "backoff_max_ms" => self.chosen.backoff_max_ms = Some(setting.integer()?),
             "hold_records" => self.chosen.hold_records = Some(setting.bool()?),
             "shared" => self.chosen.shared = Some(setting.bool()?),
+            "order" => self.chosen.order = wire::Order::from_word(&setting.text()?),
             "strict_order" => self.chosen.strict_order = Some(setting.bool()?),
             _ => return Err(setting.refuse("this option is not implemented; this is a bug in the client")),
         }
@@ -223,14 +230,17 @@ impl SubscriptionOptions {
             offset: chosen.offset.unwrap_or(SpecialOffset::Earliest) as i32,
             creation_time: None,
         };
+        let is_shared = chosen.shared.unwrap_or(false);
+        let has_shared_order = is_shared && chosen.order == Some(wire::Order::Key);
         let policy = SubscriptionPolicy {
             redeliver_on_disconnect: chosen.redeliver_on_disconnect.unwrap_or(false),
             max_deliveries: chosen.max_deliveries.unwrap_or(0),
             dead_letter_stream: chosen.dead_letter_stream.clone().filter(|name| !name.is_empty()),
             backoff_base_ms: chosen.backoff_base_ms.unwrap_or(0),
             backoff_max_ms: chosen.backoff_max_ms.unwrap_or(0),
-            strict_order: chosen.strict_order.unwrap_or(false),
-            shared: chosen.shared.unwrap_or(false),
+            order: if chosen.order == Some(wire::Order::None) { Order::None } else { Order::Key },
+            strict_order: has_shared_order || chosen.strict_order.unwrap_or(false),
+            shared: is_shared,
             hold_records: chosen.hold_records.unwrap_or(false),
             job_queue: false,
         };
@@ -259,6 +269,7 @@ described! {
 
 words! {
     StartFrom: StartFrom::NAMES;
+    Order: Order::NAMES;
 }
 
 impl From<api::Subscription> for SubscriptionInfo {

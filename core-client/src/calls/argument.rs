@@ -2,8 +2,8 @@
 
 use crate::{
     admin::{
-        Column, ConnectorKind, JobState, ResourceKind, Schema, StartFrom, Stat, StreamOptions, StreamRate,
-        SubscriptionOptions,
+        Column, ConnectorKind, JobState, Order, ResourceKind, Schema, StartFrom, Stat, StreamOptions,
+        StreamRate, SubscriptionOptions,
     },
     cluster::NodeAddress,
     error::{Error, ErrorKind, Result},
@@ -280,6 +280,7 @@ named! {
     JobState, "state of jobs": JobState::NAMES;
     ResourceKind, "kind of resource": ResourceKind::NAMES;
     StartFrom, "start position": StartFrom::NAMES;
+    Order, "order": Order::NAMES;
     StreamRate, "rate": StreamRate::NAMES;
 }
 

@@ -18,7 +18,7 @@ use crate::{
         AlterStreamOptions, AlterSubscriptionOptions, CancelJobOptions, CancelOutcome, ClusterDescription,
         ClusterRates, ClusterStats, ConnectorHealth, ConnectorInfo, ConnectorKind, ConnectorTest,
         ConsumerInfo, DeleteStreamOptions, Finding, JobDetails, JobPage, JobState, ListJobsOptions,
-        NodeStats, ParsedSql, ProducerName, QueryInfo, QueueInfo, QueueOptions, ResourceKind,
+        NodeStats, Order, ParsedSql, ProducerName, QueryInfo, QueueInfo, QueueOptions, ResourceKind,
         RetentionReport, Schema, ShardInfo, SourceStream, StartFrom, Stat, StorageUsage, StreamInfo,
         StreamOptions, StreamRate, StreamReplicas, StreamRetention, StreamStorage, SubscriptionLag,
         SubscriptionOptions, SubscriptionSettings, SubscriptionStatus, TrimOptions, ViewInfo,
@@ -498,7 +498,7 @@ calls! {
         /// Changes the settings of a subscription, also while consumers run. The arguments are the options of
         /// `create_subscription`, and an omitted one stays unchanged. A `max_deliveries` of 0 removes the limit, and
         /// also the dead-letter stream unless the call names one. A `backoff_base_ms` of 0 removes the back-off. If one
-        /// argument is invalid, nothing changes. `shared` and `strict_order` change only while no consumer is attached.
+        /// argument is invalid, nothing changes. The sharing and the order change only while no consumer is attached.
         /// With `backoff_on_lost_worker`, a record that was running at two lost workers waits for the back-off.
         /// A `max_unacked_records` of 0 pauses delivery, and `resume` restores the limit from before the pause.
         alter_subscription(
@@ -506,7 +506,7 @@ calls! {
             ack_timeout_secs: Option<u32>, max_unacked_records: Option<u32>, redeliver_on_disconnect: Option<bool>,
             max_deliveries: Option<u32>, dead_letter_stream: Option<String>, backoff_base_ms: Option<u32>,
             backoff_max_ms: Option<u32>, hold_records: Option<bool>, backoff_on_lost_worker: Option<bool>,
-            shared: Option<bool>, strict_order: Option<bool>, resume: Option<bool>
+            shared: Option<bool>, order: Option<Order>, strict_order: Option<bool>, resume: Option<bool>
         ) -> SubscriptionSettings,
         [
             NotFound "also if the dead-letter stream does not exist",
@@ -518,7 +518,8 @@ calls! {
             &subscription,
             AlterSubscriptionOptions {
                 ack_timeout_secs, max_unacked_records, redeliver_on_disconnect, max_deliveries, dead_letter_stream,
-                backoff_base_ms, backoff_max_ms, hold_records, backoff_on_lost_worker, shared, strict_order, resume,
+                backoff_base_ms, backoff_max_ms, hold_records, backoff_on_lost_worker, shared, order, strict_order,
+                resume,
             },
         );
 

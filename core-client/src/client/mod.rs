@@ -62,8 +62,8 @@ impl Client {
     }
 
     /// See [`upstream_client`](crate::bindings::upstream_client).
-    pub(crate) fn failing_fast(&self) -> Client {
-        Client { cluster: self.cluster.failing_fast(), direct: self.direct.clone() }
+    pub(crate) fn for_upstream_api(&self) -> Client {
+        Client { cluster: self.cluster.for_upstream_api(), direct: self.direct.clone() }
     }
 
     /// Connects with default options to a URL such as `hstream://host:6570,host2`. Use `hstreams://` for TLS. One
@@ -390,7 +390,8 @@ impl ClientBuilder {
         self.set("discovery_interval_ms", millis(interval))
     }
 
-    /// Sets the number of attempts per call, including the first. Default: 5; 1 disables retries.
+    /// Sets the number of attempts per call, including the first. 1 disables retries. By default, a call makes 5
+    /// attempts, and further ones until its deadline while no server is available.
     ///
     /// # Errors
     /// `InvalidArgument` if the value is 0 or above 1000.

@@ -2,6 +2,7 @@
 
 use super::{
     AdmissionKind, ApiClient, BoundCall, Cluster, NodeAddress, NodeClient, SilencePolicy,
+    outage_retries::is_outage,
     route::{Progress, Stage, Target},
 };
 use crate::{
@@ -64,7 +65,8 @@ impl Cluster {
     /// Runs a unary call with routing, timeouts and retries.
     ///
     /// The request timeout applies to each attempt, and the total timeout to the whole call. Retryable
-    /// failures are retried with the client's back-off, on another node if one is left.
+    /// failures are retried with the client's back-off, on another node if one is left. In an outage, that goes on
+    /// until the total timeout.
     ///
     /// `resource` is the name used in errors. `f` is called once per attempt.
     ///
@@ -272,11 +274,14 @@ impl Cluster {
         // Only the wait for a response is extended. Retries still end after `total`.
         let extended =
             self.settings().statement_timeout.filter(|_| operation.grows_with_data && self.end().is_none());
-        let mut delays = self.backoff();
+        let mut delays = self.retry_policy().unlimited().backoff(|| self.random_unit());
+        // Another node cannot replace one that the call names.
+        let outlasts_outages = self.outlasts_outages() && !matches!(target, Target::Node(_));
         let mut tried: Vec<NodeAddress> = Vec::new();
         let mut last_failure: Option<Error> = None;
         let most = self.retry_policy().max_attempts;
         let mut tries = 0;
+        // The attempts that have only found an outage, and do not count towards `most`.
         let mut looks = 0;
         loop {
             tries += 1;
@@ -335,7 +340,11 @@ impl Cluster {
                         looks += 1;
                         self.wait_for_owner_change(target, &owner, left()).await
                     }
-                    node => self.may_try_again(target, node, &mut tried, &mut delays, left).await,
+                    node => {
+                        looks += u32::from(outlasts_outages && is_outage(&error));
+                        let delay = delays.next().filter(|_| tries - looks < most);
+                        self.may_try_again(target, node, &mut tried, delay, left).await
+                    }
                 };
             if !again {
                 return Err(retry::conclude(operation.effect, error)
@@ -355,7 +364,7 @@ impl Cluster {
         target: &Target<'_>,
         node: Option<NodeAddress>,
         tried: &mut Vec<NodeAddress>,
-        delays: &mut impl Iterator<Item = Duration>,
+        delay: Option<Duration>,
         left: impl Fn() -> Duration,
     ) -> bool {
         if let Some(owned) = target.resource() {
@@ -367,7 +376,7 @@ impl Cluster {
                 tried.push(node);
             }
         }
-        let Some(delay) = delays.next() else { return false };
+        let Some(delay) = delay else { return false };
         // An untried node is available, so skip the back-off.
         let elsewhere = !target.has_owner()
             && !matches!(target, Target::Node(_))

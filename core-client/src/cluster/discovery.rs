@@ -96,7 +96,7 @@ impl Cluster {
                     }
                     let Some(inner) = Weak::<Inner>::upgrade(&weak) else { return };
                     // A failure is reported as an event.
-                    let _ = Cluster::of(inner).refresh_nodes().await;
+                    let _ = Cluster::of(inner).for_retry_loop().refresh_nodes().await;
                 }
             };
             tokio::select! {

@@ -148,8 +148,10 @@ pub(crate) struct Cluster(Arc<Inner>, CallTerms);
 struct CallTerms {
     /// The deadline, if the caller set a timeout.
     end: Option<Instant>,
-    /// Whether opening a producer or a reader fails instead of outlasting an outage.
-    fails_fast: bool,
+    /// Whether the calls come from an upstream API, whose programs expect an outage to fail quickly.
+    is_upstream_api: bool,
+    /// Whether the caller repeats failed calls by its own rules.
+    has_retry_loop: bool,
 }
 
 pub(crate) struct Inner {
@@ -245,13 +247,23 @@ impl Cluster {
         Cluster(self.0.clone(), CallTerms { end, ..self.1 })
     }
 
-    /// Returns a handle through which opening a producer or a reader does not outlast an outage.
-    pub(crate) fn failing_fast(&self) -> Self {
-        Cluster(self.0.clone(), CallTerms { fails_fast: true, ..self.1 })
+    /// Returns a handle for [an upstream API](crate::bindings::upstream_client).
+    pub(crate) fn for_upstream_api(&self) -> Self {
+        Cluster(self.0.clone(), CallTerms { is_upstream_api: true, ..self.1 })
     }
 
-    pub(crate) fn fails_fast(&self) -> bool {
-        self.1.fails_fast
+    pub(crate) fn is_upstream_api(&self) -> bool {
+        self.1.is_upstream_api
+    }
+
+    /// Returns a handle for a caller that repeats failed calls by its own rules.
+    pub(crate) fn for_retry_loop(&self) -> Self {
+        Cluster(self.0.clone(), CallTerms { has_retry_loop: true, ..self.1 })
+    }
+
+    /// Returns whether a call that is safe to repeat waits for a server until its deadline.
+    fn outlasts_outages(&self) -> bool {
+        !(self.1.is_upstream_api || self.1.has_retry_loop || self.settings().limits_attempts)
     }
 
     /// Returns the caller's deadline for the current call, if any.

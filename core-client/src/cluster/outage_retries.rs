@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 impl Cluster {
-    /// Runs `open` for up to `limit` and until the caller's deadline, or once if the handle fails fast.
+    /// Runs `open` for up to `limit` and until the caller's deadline, or once for an upstream API.
     ///
     /// # Errors
     /// As [`retry_through_outage`](Self::retry_through_outage).
@@ -18,7 +18,7 @@ impl Cluster {
         max_attempts: Option<u32>,
         open: impl Fn() -> F,
     ) -> Result<T> {
-        if self.fails_fast() {
+        if self.is_upstream_api() {
             return open().await;
         }
         let own_end = Instant::now() + limit.min(MAX_DURATION);
@@ -68,7 +68,7 @@ impl Cluster {
     }
 }
 
-fn is_outage(error: &Error) -> bool {
+pub(super) fn is_outage(error: &Error) -> bool {
     match error.kind() {
         ErrorKind::Timeout => true,
         // The second is a failure of the token provider.

@@ -43,6 +43,7 @@ pub(crate) struct RawSettings {
     connect_timeout: Duration,
     max_outage: Duration,
     retry: RetryPolicy,
+    limits_attempts: bool,
     silence_timeout: Duration,
     node_check_interval: Duration,
     discovery_interval: Duration,
@@ -73,6 +74,7 @@ impl Default for RawSettings {
             connect_timeout: Duration::from_secs(5),
             max_outage: Duration::from_secs(60),
             retry: RetryPolicy::default(),
+            limits_attempts: false,
             silence_timeout: Duration::from_millis(500),
             node_check_interval: Duration::from_secs(2),
             discovery_interval: Duration::from_secs(30),
@@ -110,7 +112,10 @@ impl RawSettings {
             "total_timeout_ms" => self.total_timeout = Some(setting.millis()?),
             "connect_timeout_ms" => self.connect_timeout = setting.millis()?,
             "max_outage_ms" => self.max_outage = setting.millis()?,
-            "retry_max_attempts" => self.retry.max_attempts = setting.integer()?,
+            "retry_max_attempts" => {
+                self.retry.max_attempts = setting.integer()?;
+                self.limits_attempts = true;
+            }
             "retry_base_ms" => self.retry.base = setting.millis()?,
             "retry_max_ms" => self.retry.max = setting.millis()?,
             "silence_timeout_ms" => self.silence_timeout = setting.millis()?,
@@ -151,6 +156,7 @@ impl RawSettings {
             connect_timeout: self.connect_timeout,
             max_outage: Some(self.max_outage).filter(|max| !max.is_zero()),
             retry: self.retry,
+            limits_attempts: self.limits_attempts,
             silence_timeout: self.silence_timeout,
             node_check_interval: self.node_check_interval,
             discovery_interval: self.discovery_interval,
@@ -243,6 +249,8 @@ pub(crate) struct Settings {
     /// Time without a server after which a reader or a push query fails. `None` means no limit.
     pub max_outage: Option<Duration>,
     pub retry: RetryPolicy,
+    /// Whether the user has set the number of attempts, which then also holds in an outage.
+    pub limits_attempts: bool,
     /// If a node sends no data for this long, retryable calls move to another node. Zero disables this.
     pub silence_timeout: Duration,
     /// Idle time after which a node with open streams is probed. Zero disables these probes.

@@ -61,12 +61,16 @@ impl Client {
         &self.inner
     }
 
+    fn calls(&self) -> crate::client::Client {
+        self.inner.for_upstream_api()
+    }
+
     /// Sends a message to a node and returns the node's echo.
     ///
     /// # Errors
     /// `Unavailable`, `Timeout`, `Closed`.
     pub async fn echo(&self, message: impl Into<String>) -> Result<String> {
-        self.inner.echo(&message.into()).await
+        self.calls().echo(&message.into()).await
     }
 
     /// Creates a stream.
@@ -75,7 +79,7 @@ impl Client {
     /// `AlreadyExists`, and the errors of [`create_stream`](crate::Client::create_stream).
     pub async fn create_stream(&self, stream: Stream) -> Result<Stream> {
         let options = stream.options();
-        self.inner.create_stream(&stream.stream_name, options).await.map(Stream::from)
+        self.calls().create_stream(&stream.stream_name, options).await.map(Stream::from)
     }
 
     /// Deletes a stream and its records.
@@ -89,7 +93,7 @@ impl Client {
         force: bool,
     ) -> Result<()> {
         let options = DeleteStreamOptions::new().ignore_missing(ignore_non_exist).force(force);
-        self.inner.delete_stream(&stream_name, options).await
+        self.calls().delete_stream(&stream_name, options).await
     }
 
     /// Lists all streams.
@@ -97,7 +101,7 @@ impl Client {
     /// # Errors
     /// `Unavailable`, `Timeout`, `Closed`.
     pub async fn list_streams(&self) -> Result<Vec<Stream>> {
-        Ok(self.inner.list_streams().await?.into_iter().map(Stream::from).collect())
+        Ok(self.calls().list_streams().await?.into_iter().map(Stream::from).collect())
     }
 
     /// Returns the settings of a stream.
@@ -105,7 +109,7 @@ impl Client {
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
     pub async fn get_stream<T: Into<String>>(&self, stream_name: T) -> Result<Stream> {
-        self.inner.get_stream(&stream_name.into()).await.map(Stream::from)
+        self.calls().get_stream(&stream_name.into()).await.map(Stream::from)
     }
 
     /// Creates a subscription.
@@ -116,7 +120,7 @@ impl Client {
     pub async fn create_subscription(&self, subscription: Subscription) -> Result<Subscription> {
         let options = subscription.options()?;
         let Subscription { subscription_id, stream_name, .. } = &subscription;
-        self.inner.create_subscription(subscription_id, stream_name, options).await.map(Subscription::from)
+        self.calls().create_subscription(subscription_id, stream_name, options).await.map(Subscription::from)
     }
 
     /// Deletes a subscription. With `force`, it is deleted even if consumers are attached.
@@ -124,7 +128,7 @@ impl Client {
     /// # Errors
     /// As [`delete_subscription`](crate::Client::delete_subscription).
     pub async fn delete_subscription(&self, subscription_id: SubscriptionId, force: bool) -> Result<()> {
-        self.inner.delete_subscription(&subscription_id, force).await
+        self.calls().delete_subscription(&subscription_id, force).await
     }
 
     /// Lists all subscriptions.
@@ -132,7 +136,7 @@ impl Client {
     /// # Errors
     /// `Unavailable`, `Timeout`, `Closed`.
     pub async fn list_subscriptions(&self) -> Result<Vec<Subscription>> {
-        Ok(self.inner.list_subscriptions().await?.into_iter().map(Subscription::from).collect())
+        Ok(self.calls().list_subscriptions().await?.into_iter().map(Subscription::from).collect())
     }
 
     /// Returns the settings of a subscription.
@@ -140,7 +144,7 @@ impl Client {
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
     pub async fn get_subscription<T: Into<String>>(&self, subscription_id: T) -> Result<Subscription> {
-        Ok(self.inner.get_subscription(&subscription_id.into()).await?.0.into())
+        Ok(self.calls().get_subscription(&subscription_id.into()).await?.0.into())
     }
 
     /// Lists the consumers that are currently attached to a subscription.
@@ -148,7 +152,7 @@ impl Client {
     /// # Errors
     /// `NotFound`, `Unavailable`, `Timeout`, `Closed`.
     pub async fn list_consumers<T: Into<String>>(&self, subscription_id: T) -> Result<Vec<Consumer>> {
-        let consumers = self.inner.list_consumers(&subscription_id.into()).await?;
+        let consumers = self.calls().list_consumers(&subscription_id.into()).await?;
         let shape = |consumer: crate::admin::ConsumerInfo| Consumer {
             name: consumer.name,
             uri: consumer.uri,
@@ -177,8 +181,7 @@ impl Client {
     ) -> Result<(Appender, Producer)> {
         self.check(&channel_provider_settings, "build producer")?;
         let mut builder = self
-            .inner
-            .failing_fast()
+            .calls()
             .producer(&stream_name)
             .compression(compression_type.into())
             .batch_max_records(flush_settings.max_records())
@@ -211,7 +214,7 @@ impl Client {
         consumer_name: String,
         subscription_id: SubscriptionId,
     ) -> Result<ConsumerStream> {
-        let consumer = self.inner.consumer(&subscription_id).name(consumer_name).start().await?;
+        let consumer = self.calls().consumer(&subscription_id).name(consumer_name).start().await?;
         Ok(ConsumerStream::new(consumer))
     }
 
@@ -233,8 +236,7 @@ impl Client {
     ) -> Result<ShardReader> {
         self.check(&channel_provider_settings, "open reader")?;
         let reader = self
-            .inner
-            .failing_fast()
+            .calls()
             .polled_reader(&stream_name, shard_id)
             .reader_id(reader_id)
             .from(Offset::from(shard_offset))

@@ -38,8 +38,7 @@ pub use delivery::Delivery;
 pub use event::{ConsumerEvent, ConsumerSink, ConsumerState, StopReport};
 pub use handler::contract;
 pub use handler::{
-    Failure, FailureAction, FailureReason, HandlerContext, HandlerResult, OnFailure, OrderBy, RunOptions,
-    with_state,
+    Failure, FailureAction, FailureReason, HandlerContext, HandlerResult, OnFailure, RunOptions, with_state,
 };
 pub use stream::ConsumerStream;
 
@@ -501,7 +500,7 @@ async fn start(
     let control = shared.control.subscribe();
     let worker = Worker {
         shared: Arc::clone(&shared),
-        cluster: cluster.clone(),
+        cluster: cluster.for_retry_loop(),
         control,
         base_name: name,
         taken: 0,

@@ -7,6 +7,7 @@ use super::idle_probe::{IdleProbe, ProbeKind, sleep_until};
 use super::incarnation_check::IncarnationCheck;
 use super::owner::{Owner, ProbeResponse};
 use super::shared::{ConsumerShared, Control, Deadlines};
+use crate::admin::Order;
 use crate::cluster::{Cluster, NodeAddress, ProbeAction, SessionOutageGuard, announces_extensions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{DecodeWatch, ReceivedBatch};
@@ -306,16 +307,19 @@ impl Session {
             has_short_ids: text(metadata::ID_RUNS) == "1",
             counts_batches: has_extensions,
             has_strict_order: text(metadata::STRICT_ORDER) == "true",
+            keeps_key_order: kind.resumes() && text(metadata::KEEPS_KEY_ORDER) == "true",
+            is_unordered: text(metadata::ORDER) == Order::None.name(),
             has_backoff: keys.contains_key(metadata::BACKOFF_BASE_MS),
             is_shared: text(metadata::SHARED) == "true",
             is_job_queue: text(metadata::JOB_QUEUE) == "true",
             is_continued: text(metadata::SESSION_CONTINUED) == "true",
+            is_awaited: text(metadata::SESSION_AWAITED) == "true",
             sets_message_size: self.assembler.is_usable(),
         };
         if self.shared.with(|deliveries| deliveries.opened(self.terms, Instant::now())) {
             tracing::warn!(
                 subscription = %self.shared.subscription,
-                "the server has crashed or the lease has expired; to keep the strict order, records whose \
+                "the server has crashed or the lease has expired; to keep the order of keys, records whose \
                  acknowledgements it had not stored run again"
             );
         }

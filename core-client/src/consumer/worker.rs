@@ -264,6 +264,8 @@ impl Worker {
             request.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
         }
         request.metadata_mut().insert(metadata::BATCH_CREDIT, credit.into());
+        let keeps_key_order = if self.cluster.is_upstream_api() { "false" } else { "true" };
+        request.metadata_mut().insert(metadata::KEEPS_KEY_ORDER, MetadataValue::from_static(keeps_key_order));
         if !shared.settings.lease.is_zero() {
             let lease_ms = u64::try_from(shared.settings.lease.as_millis()).unwrap_or(u64::MAX);
             request.metadata_mut().insert(metadata::LEASE_MS, lease_ms.into());

@@ -237,7 +237,7 @@ impl ProducerBuilder {
         let runtime = cluster.background().runtime().clone();
         let request_timeout = settings.request_timeout.unwrap_or(cluster.settings().request_timeout);
         let transport =
-            ClusterTransport { cluster: cluster.clone(), stream: stream.clone(), request_timeout };
+            ClusterTransport { cluster: cluster.for_retry_loop(), stream: stream.clone(), request_timeout };
         let map = transport.list_shards().await.map_err(|error| {
             error.with_remedy_for(ErrorKind::NotFound, "[create it with {create_stream}]")
         })?;

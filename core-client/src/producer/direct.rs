@@ -256,7 +256,7 @@ impl DirectProducers {
         options: AppendOptions,
         end: Option<Instant>,
     ) -> Result<InUse> {
-        let retries = options.delivery_timeout.is_some() || !cluster.fails_fast();
+        let retries = options.delivery_timeout.is_some() || !cluster.is_upstream_api();
         let max_attempts = if retries { options.retry_max_attempts } else { Some(0) };
         let end = end.unwrap_or_else(|| Instant::now() + DELIVERY_TIMEOUT);
         let late = || out_of_time(&turn.target.0);

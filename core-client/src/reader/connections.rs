@@ -47,7 +47,7 @@ pub(super) struct Connections {
 impl Connections {
     pub fn new(cluster: Cluster, probe_interval: Duration, gaps: Arc<Gaps>) -> Self {
         Connections {
-            cluster,
+            cluster: cluster.for_retry_loop(),
             probe_interval,
             by_node: Mutex::default(),
             gaps,

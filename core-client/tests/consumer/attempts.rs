@@ -144,7 +144,7 @@ async fn a_paused_consumer_loses_nothing_when_the_server_restarts() {
     };
     eventually("the next session", GRACE, came_again).await;
     sleep(3 * TIMEOUT / 2).await;
-    let handled = run(&consumer, RunOptions::new().hold_key(Duration::ZERO), Duration::ZERO, Some(ids[3]));
+    let handled = run(&consumer, RunOptions::new(), Duration::ZERO, Some(ids[3]));
     assert_eq!(queue.dead_letters(&ids).await, [ids[3]]);
     assert_eq!(*handled.lock().unwrap(), ids);
 }

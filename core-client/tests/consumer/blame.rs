@@ -15,7 +15,7 @@ const SECOND: Duration = Duration::from_secs(1);
 async fn a_handler_knows_its_last_attempt() {
     let mut queue = Queue::new(1, limit(3)).await;
     let ids = queue.append(1, 1).await;
-    let mut calls = work(queue.consumer(0).await, RunOptions::new().hold_key(Duration::ZERO));
+    let mut calls = work(queue.consumer(0).await, RunOptions::new());
     for expected in [false, false, true] {
         assert_eq!(soon(calls.recv()).await.unwrap().context.is_last_attempt(), expected);
     }

@@ -7,7 +7,7 @@ use hstreamdb::bindings::handlers::{
     UnendedCall, begin_call, keep_call, queue_call, with_reported_calls, with_run_end,
 };
 use hstreamdb::bindings::{CancelToken, with_worker_spawner};
-use hstreamdb::{Consumer, FailureAction, HandlerContext, ReceivedRecord, RecordId, RunOptions};
+use hstreamdb::{Consumer, FailureAction, HandlerContext, Order, ReceivedRecord, RecordId, RunOptions};
 use hstreamdb_proto::api;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -158,10 +158,10 @@ async fn without_a_call_timeout_many_overdue_calls_are_replaced() {
 
 #[simulated_test]
 async fn overdue_calls_are_replaced_up_to_the_concurrency_and_a_stop_reports_them() {
-    let mut queue = Queue::new(1, limit(5)).await;
+    let mut queue = Queue::new(1, limit(5).order(Order::None)).await;
     let ids = queue.append(1, 5).await;
     let options = RunOptions::new().call_timeout(TIMEOUT).set("on_error", "reject").unwrap();
-    let mut binding = Binding::start(&queue, options.concurrency(2).ordered(false)).await;
+    let mut binding = Binding::start(&queue, options.concurrency(2)).await;
     let mut overdue = Vec::new();
     for _ in 0..4 {
         overdue.push(binding.begin().await.hang().await);
@@ -225,9 +225,9 @@ async fn a_limit_between_retries_keeps_the_last_error() {
 
 #[simulated_test]
 async fn a_stop_signals_only_the_calls_that_outlast_its_grace_period() {
-    let mut queue = Queue::new(1, limit(1)).await;
+    let mut queue = Queue::new(1, limit(1).order(Order::None)).await;
     let ids = queue.append(1, 2).await;
-    let options = RunOptions::new().concurrency(2).ordered(false).stop_grace(2 * TIMEOUT);
+    let options = RunOptions::new().concurrency(2).stop_grace(2 * TIMEOUT);
     let mut binding = Binding::start(&queue, options).await;
     let (short, long) = (binding.begin().await, binding.begin().await);
     let (stop, stopped_at, ended) = (binding.consumer.stop(GRACE), Instant::now(), short.context.clone());
@@ -242,9 +242,9 @@ async fn a_stop_signals_only_the_calls_that_outlast_its_grace_period() {
 
 #[simulated_test]
 async fn a_run_that_is_ended_acknowledges_finished_work_and_returns_the_rest() {
-    let mut queue = Queue::new(1, limit(1).ack_timeout_secs(600)).await;
+    let mut queue = Queue::new(1, limit(1).order(Order::None).ack_timeout_secs(600)).await;
     let (ids, end) = (queue.append(1, 3).await, CancelToken::new());
-    let options = with_run_end(RunOptions::new().concurrency(3).ordered(false), end.clone());
+    let options = with_run_end(RunOptions::new().concurrency(3), end.clone());
     let mut binding = Binding::start(&queue, options).await;
     let (finished, interrupted, queued) =
         (binding.begin().await, binding.begin().await, binding.queued().await);
@@ -279,9 +279,9 @@ fn on_event_loop(options: RunOptions, is_free: &watch::Sender<bool>) -> (RunOpti
 
 #[simulated_test]
 async fn all_eligible_records_get_a_worker_in_one_turn_and_spare_workers_sleep() {
-    let mut queue = Queue::new(1, limit(1).ack_timeout_secs(600)).await;
+    let mut queue = Queue::new(1, limit(1).order(Order::None).ack_timeout_secs(600)).await;
     let is_free = watch::Sender::new(false);
-    let (options, polls) = on_event_loop(RunOptions::new().concurrency(500).ordered(false), &is_free);
+    let (options, polls) = on_event_loop(RunOptions::new().concurrency(500), &is_free);
     let mut binding = Binding::start(&queue, options).await;
     for records in [400, 400, 3] {
         queue.append(1, records).await;
@@ -299,9 +299,9 @@ async fn all_eligible_records_get_a_worker_in_one_turn_and_spare_workers_sleep()
 
 #[simulated_test]
 async fn calls_on_a_blocked_event_loop_may_catch_up_once() {
-    let mut queue = Queue::new(1, limit(1)).await;
+    let mut queue = Queue::new(1, limit(1).order(Order::None)).await;
     let (ids, is_free) = (queue.append(1, 2).await, watch::Sender::new(true));
-    let (options, _) = on_event_loop(limited("reject").concurrency(2).ordered(false), &is_free);
+    let (options, _) = on_event_loop(limited("reject").concurrency(2), &is_free);
     let mut binding = Binding::start(&queue, options).await;
     let (quick, slow) = (binding.begin().await, binding.begin().await);
     is_free.send_replace(false);

@@ -17,8 +17,7 @@ async fn a_run_waits_for_retries_but_not_for_scheduled_records_and_can_be_repeat
         Queue::new(2, SubscriptionOptions::new().backoff_base_ms(3000).backoff_max_ms(3000)).await;
     queue.client.append("s", Record::raw("later").with_delay(Duration::from_secs(3600))).await.unwrap();
     let consumer = queue.consumer(0).await;
-    let options =
-        RunOptions::new().until_caught_up(true).on_error(FailureAction::Nack(None)).hold_key(Duration::ZERO);
+    let options = RunOptions::new().until_caught_up(true).on_error(FailureAction::Nack(None));
     for (batches, seconds) in [(0, 0), (3, 3), (1, 3)] {
         queue.append(batches, 2).await;
         let began = Instant::now();

@@ -6,7 +6,7 @@ use super::{receive, soon};
 use crate::logs::Written;
 use crate::node_under_test::client_builder;
 use hstream_testkit::{Link, simulated_test};
-use hstreamdb::{Consumer, HandlerResult, OrderBy, RunOptions, SubscriptionOptions};
+use hstreamdb::{Consumer, HandlerResult, Order, RunOptions, SubscriptionOptions};
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -52,16 +52,18 @@ async fn a_failed_record_returns_after_a_growing_delay_that_the_log_announces() 
 }
 
 #[simulated_test]
-async fn the_log_names_strict_order_if_a_failed_record_is_overtaken_by_its_key() {
-    for (key, has_strict_order, is_named) in [("k", false, true), ("", false, false), ("k", true, false)] {
+async fn the_log_says_if_a_failed_record_holds_back_its_key() {
+    for (key, order, is_named) in
+        [("k", Order::Key, true), ("", Order::Key, false), ("k", Order::None, false)]
+    {
         let (written, _listening) = Written::capture();
-        let queue = Queue::new(1, SubscriptionOptions::new().strict_order(has_strict_order)).await;
+        let queue = Queue::new(1, SubscriptionOptions::new().order(order)).await;
         queue.client.append("s", hstreamdb::Record::raw("paid").with_key(key)).await.unwrap();
-        let mut calls = work(consumer(&queue).await, RunOptions::new().hold_key(Duration::ZERO));
+        let mut calls = work(consumer(&queue).await, RunOptions::new());
         drop(soon(calls.recv()).await.unwrap());
         soon(calls.recv()).await.unwrap().succeed.send(()).unwrap();
         let line = written.lines().into_iter().find(|line| line.contains("nacked")).unwrap();
-        assert_eq!(line.contains("unless the subscription has strict_order"), is_named, "{line}");
+        assert_eq!(line.contains("later records of its key wait"), is_named, "{line}");
     }
 }
 
@@ -101,17 +103,17 @@ async fn a_started_record_outlasts_a_lost_connection_and_moves_with_the_lease() 
 }
 
 #[simulated_test]
-async fn concurrent_record_handlers_keep_the_order_of_keys_unless_the_subscription_is_shared() {
+async fn concurrent_record_handlers_keep_the_order_of_keys_unless_the_subscription_has_none() {
     let keys = ["", "", "a", "a", "b"];
-    for (is_shared, options, expected, warns) in [
-        (false, RunOptions::new(), &["", "a", "b"][..], true),
-        (false, RunOptions::new().order_by(OrderBy::Shard), &[""][..], false),
-        (true, RunOptions::new(), &keys[..], false),
+    for (options, expected, warns) in [
+        (SubscriptionOptions::new(), &["", "a", "b"][..], true),
+        (SubscriptionOptions::new().order(Order::None), &keys[..], false),
+        (SubscriptionOptions::new().shared(true), &keys[..], false),
     ] {
         let (written, _listening) = Written::capture();
-        let mut queue = Queue::new(1, SubscriptionOptions::new().set("shared", is_shared).unwrap()).await;
+        let mut queue = Queue::new(1, options).await;
         queue.node.append("s", queue.shards[0], &keys.map(|key| (key, Vec::new()))).await;
-        let mut calls = work(consumer(&queue).await, options.concurrency(8));
+        let mut calls = work(consumer(&queue).await, RunOptions::new().concurrency(8));
         sleep(SECOND).await;
         let running = Vec::from_iter(std::iter::from_fn(|| calls.try_recv().ok()).map(|call| call.key));
         assert_eq!(running, expected);

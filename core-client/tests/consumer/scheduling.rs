@@ -3,7 +3,7 @@
 use super::queue::Queue;
 use super::{GRACE, soon};
 use hstream_testkit::{eventually, simulated_test};
-use hstreamdb::{Consumer, OrderBy, ReceivedRecord, RecordId, RunOptions, SubscriptionOptions};
+use hstreamdb::{Consumer, Order, ReceivedRecord, RecordId, RunOptions, SubscriptionOptions};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 use tokio::sync::{Barrier, Semaphore};
@@ -64,7 +64,7 @@ impl Gate {
 
 #[simulated_test]
 async fn the_records_of_one_batch_run_concurrently() {
-    let mut queue = Queue::new(1, SubscriptionOptions::new()).await;
+    let mut queue = Queue::new(1, SubscriptionOptions::new().order(Order::None)).await;
     let ids = queue.append(1, 40).await;
     let (consumer, together) = (queue.consumer(0).await, Arc::new(Barrier::new(20)));
     let handler = move |_, _| {
@@ -74,20 +74,20 @@ async fn the_records_of_one_batch_run_concurrently() {
             Ok::<_, String>(())
         }
     };
-    let options = RunOptions::new().concurrency(20).ordered(false);
+    let options = RunOptions::new().concurrency(20);
     tokio::spawn(async move { consumer.run_records_with(options, handler).await });
     assert_eq!(queue.dead_letters(&ids).await, []);
 }
 
 #[simulated_test]
-async fn order_by_key_runs_one_record_of_each_key() {
+async fn concurrent_handlers_run_one_record_of_each_key() {
     let (mut queue, mut ids, gate) =
         (Queue::new(1, SubscriptionOptions::new()).await, Vec::new(), Gate::closed());
     ids.extend(queue.append(3, 50).await);
     for _ in 0..10 {
         ids.extend(queue.append_keys(4).await);
     }
-    gate.run(0, queue.consumer(0).await, RunOptions::new().concurrency(8).order_by(OrderBy::Key));
+    gate.run(0, queue.consumer(0).await, RunOptions::new().concurrency(8));
     // The 150 records of the first key do not hold back the other four keys.
     assert_eq!(gate.reach(5).await.len(), 5);
     gate.finish_in_key_order(&ids).await;

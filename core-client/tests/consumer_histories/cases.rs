@@ -36,13 +36,12 @@ cases! {
     crash_keeps_keys_with_their_handlers: server_crash(false),
     crash_and_failover_keep_keys_with_their_handlers: server_crash(true),
     stopping_worker_gives_up_its_shards: stop_during_a_long_job(),
-    stopping_worker_keeps_a_busy_key: stop_with_a_backlog(Api::RunRecords, Ordering::Key),
-    stopping_worker_keeps_a_busy_shard: stop_with_a_backlog(Api::RunRecords, Ordering::Shard),
-    stopping_worker_keeps_the_shard_of_a_pulled_batch: stop_with_a_backlog(Api::Pull, Ordering::None),
+    stopping_worker_keeps_a_busy_key: stop_with_a_backlog(Api::RunRecords),
+    stopping_worker_keeps_the_keys_of_a_pulled_batch: stop_with_a_backlog(Api::Pull),
     killed_worker_frees_the_window: killed_batch_worker(),
-    hot_shard_leaves_room_in_the_buffer: hot_key(4, Ordering::Shard, 10_000, Some(64 << 10)),
-    hot_shard_leaves_room_in_the_window: hot_key(4, Ordering::Shard, 40, None),
-    hot_key_leaves_room_in_the_buffer: hot_key(1, Ordering::Key, 10_000, Some(64 << 10)),
+    hot_shard_leaves_room_in_the_buffer: hot_key(4, 10_000, Some(64 << 10)),
+    hot_shard_leaves_room_in_the_window: hot_key(4, 40, None),
+    hot_key_leaves_room_in_the_buffer: hot_key(1, 10_000, Some(64 << 10)),
     long_job_holds_up_no_record_of_a_flow: long_job(false),
     long_job_holds_up_no_record_of_a_backlog: long_job(true),
     batches_grow_after_an_outage: shared().with_outage(ms(3000), 25, 300, 1),
@@ -56,12 +55,20 @@ cases! {
     pause_starts_no_prefetched_job: pause_with_a_backlog(),
     call_that_outlasts_a_stop_keeps_its_key: ordered().with_deploy(ms(12_000), 25),
     call_that_outlasts_a_stop_is_no_dead_letter: shared().with_deploy(ms(12_000), 1),
-    held_key_leaves_room_for_one_handler: failing_key(1, Ordering::Shard),
-    held_key_leaves_room_for_the_handlers_of_shards: failing_key(4, Ordering::Shard),
-    held_key_leaves_room_for_the_handlers_of_keys: failing_key(4, Ordering::Key),
-    held_keys_that_fill_the_window_resume_after_an_outage: outage_with_holds(),
-    held_keys_move_without_a_later_record: join_during_holds(),
-    tries_of_held_keys_leave_a_share: slowly_failing_keys(),
+    failing_key_leaves_room_for_one_handler: failing_key(Api::RunRecords, 1),
+    failing_key_leaves_room_for_concurrent_handlers: failing_key(Api::RunRecords, 4),
+    failing_key_leaves_room_for_batches: failing_key(Api::Run, 1),
+    failed_keys_resume_after_an_outage: outage_of_keys(),
+    failed_keys_move_without_a_later_record: join_during_failures(),
+    retries_of_failing_keys_leave_a_share: slowly_failing_keys(),
+    failed_batch_keeps_its_place: first_version_fails(Api::Run, Outcome::Failed),
+    nacked_record_of_a_loop_keeps_its_place: first_version_fails(Api::Pull, Outcome::Nacked(None)),
+    record_keeps_its_place_through_a_long_outage: long_outage(),
+    record_of_a_killed_worker_keeps_its_place: kill_during_a_version(),
+    joining_worker_waits_for_slow_calls: join_during_slow_calls(),
+    records_without_a_key_pass_a_failed_one: failure_without_a_key(),
+    batches_of_one_key_are_full: one_key_in_bulk(false),
+    batches_of_one_key_are_full_with_strict_order: one_key_in_bulk(true),
 }
 
 fn by_shard(shards: u32) -> Plan {
@@ -151,12 +158,12 @@ fn stop_during_a_long_job() -> Plan {
 }
 
 /// The owner of the only shard stops during a long job, and further records of that key follow.
-fn stop_with_a_backlog(api: Api, ordering: Ordering) -> Plan {
+fn stop_with_a_backlog(api: Api) -> Plan {
     let mut plan = by_shard(1);
     plan.add_records(8, |number| RecordPlan::new(number % 2, ms(10)));
     plan.records[0].first_time = Some(ms(8000));
-    plan.add_worker(ms(0), WorkerPlan::new(api, 1, ordering));
-    plan.add_worker(ms(100), WorkerPlan::new(api, 1, ordering));
+    plan.add_worker(ms(0), WorkerPlan::new(api, 1, Ordering::Key));
+    plan.add_worker(ms(100), WorkerPlan::new(api, 1, Ordering::Key));
     plan.steps.extend(
         [Step::Append(1), Step::Append(4), Step::Stop(0), Step::Append(3)].map(|step| (ms(500), step)),
     );
@@ -177,13 +184,16 @@ fn killed_batch_worker() -> Plan {
 }
 
 /// Other keys follow a backlog of one key.
-fn hot_key(shards: u32, ordering: Ordering, window: u32, prefetch_bytes: Option<usize>) -> Plan {
+fn hot_key(shards: u32, window: u32, prefetch_bytes: Option<usize>) -> Plan {
     let mut plan = by_shard(shards);
     plan.subscription.window = window;
     plan.add_records(100, |_| RecordPlan { bytes: 2000, ..RecordPlan::new(0, ms(1000)) });
     plan.add_records(48, |key| RecordPlan { bytes: 2000, ..RecordPlan::new(key, ms(100)) });
     plan.append_backlog(100, 10);
-    plan.add_worker(ms(0), WorkerPlan { prefetch_bytes, ..WorkerPlan::new(Api::RunRecords, 8, ordering) });
+    plan.add_worker(
+        ms(0),
+        WorkerPlan { prefetch_bytes, ..WorkerPlan::new(Api::RunRecords, 8, Ordering::Key) },
+    );
     plan.steps.push((ms(1000), Step::Append(48)));
     plan
 }
@@ -210,35 +220,35 @@ fn forced_deploy() -> Plan {
     plan
 }
 
-/// The first record of a key fails beyond its hold. That key's backlog exceeds the window, and other keys follow.
-fn failing_key(concurrency: usize, ordering: Ordering) -> Plan {
+/// The first record of a key fails for a minute. That key's backlog exceeds the window, and other keys follow.
+fn failing_key(api: Api, concurrency: usize) -> Plan {
     let mut plan = by_shard(1);
     plan.subscription.window = 40;
     plan.add_records(148, |number| RecordPlan::new(if number < 100 { 0 } else { number }, ms(10)));
-    plan.records[0] = RecordPlan { failure: Outcome::Failed, failures: 12, ..plan.records[0] };
+    plan.records[0] = RecordPlan { failure: Outcome::Failed, failures: 6, ..plan.records[0] };
     plan.append_backlog(148, 10);
-    plan.add_worker(ms(0), WorkerPlan::new(Api::RunRecords, concurrency, ordering));
-    plan.with_holds()
+    plan.add_worker(ms(0), WorkerPlan::new(api, concurrency, Ordering::Key));
+    plan
 }
 
-/// The last back-off that begins in the outage ends at most 5 s after it.
-fn outage_with_holds() -> Plan {
+/// The fourth attempts begin after the outage.
+fn outage_of_keys() -> Plan {
     let mut plan = by_shard(4);
     plan.subscription.window = 40;
-    plan.incident = Some(Incident::Outage { until: ms(7000) });
+    plan.incident = Some(Incident::Outage { until: ms(6000) });
     plan.add_records(300, |number| RecordPlan::new(number % 100, ms(10)));
     plan.append_backlog(300, 300);
     plan.add_worker(ms(0), WorkerPlan::new(Api::RunRecords, 8, Ordering::Key));
     plan.target = Some(ms(13_000));
-    plan.with_holds()
+    plan
 }
 
-/// A worker has nothing but held records when half of its shards move. The next records of their keys come later.
-fn join_during_holds() -> Plan {
+/// A worker has nothing but failed records when half of its shards move. The next records of their keys come later.
+fn join_during_failures() -> Plan {
     let mut plan = by_shard(4);
     plan.add_records(16, |key| RecordPlan {
         failure: Outcome::Failed,
-        failures: 7,
+        failures: 3,
         ..RecordPlan::new(key, ms(10))
     });
     plan.add_records(16, |number| RecordPlan::new(number - 16, ms(10)));
@@ -247,10 +257,10 @@ fn join_during_holds() -> Plan {
     plan.add_worker(ms(0), worker);
     plan.add_worker(ms(1000), worker);
     plan.steps.push((ms(1200), Step::Append(16)));
-    plan.with_holds()
+    plan
 }
 
-/// The tries of eight keys could occupy the only handler for their whole hold.
+/// The retries of eight keys could occupy the only handler.
 fn slowly_failing_keys() -> Plan {
     let mut plan = by_shard(1);
     plan.add_records(8, |key| RecordPlan {
@@ -259,9 +269,68 @@ fn slowly_failing_keys() -> Plan {
         ..RecordPlan::new(key, ms(300))
     });
     plan.add_records(300, |key| RecordPlan::new(key, ms(20)));
+    plan.subscription.backoff = Some((ms(1), ms(1)));
     plan.append_backlog(308, 308);
     plan.add_worker(ms(0), WorkerPlan::new(Api::RunRecords, 1, Ordering::Shard));
-    plan.with_holds()
+    plan
+}
+
+/// Three versions of one key, each appended alone.
+fn versions(api: Api) -> Plan {
+    let mut plan = by_shard(1);
+    plan.add_records(3, |_| RecordPlan::new(0, ms(10)));
+    plan.add_worker(ms(0), WorkerPlan::new(api, 1, Ordering::Key));
+    plan.steps.extend([(ms(100), Step::Append(1)); 3]);
+    plan
+}
+
+fn first_version_fails(api: Api, failure: Outcome) -> Plan {
+    let mut plan = versions(api);
+    plan.records[0] = RecordPlan { failure, failures: 1, ..plan.records[0] };
+    plan
+}
+
+fn failure_without_a_key() -> Plan {
+    let mut plan = failing_key(Api::RunRecords, 1);
+    plan.empty_key = Some(0);
+    plan
+}
+
+fn long_outage() -> Plan {
+    let mut plan = versions(Api::RunRecords);
+    plan.records[0] = RecordPlan { failure: Outcome::Failed, failures: 70, ..plan.records[0] };
+    plan.subscription.backoff = Some((ms(5000), ms(5000)));
+    plan
+}
+
+fn kill_during_a_version() -> Plan {
+    let mut plan = versions(Api::RunRecords);
+    plan.records[0].first_time = Some(ms(8000));
+    plan.steps.truncate(2);
+    plan.steps.push((ms(1000), Step::Crash { worker: 0, silent: false }));
+    plan.add_worker(ms(0), plan.workers[0]);
+    plan.steps.push((ms(100), Step::Append(2)));
+    plan
+}
+
+/// Eight keys have two versions each, and the first ones take 6 s.
+fn join_during_slow_calls() -> Plan {
+    let mut plan = by_shard(4);
+    plan.add_records(16, |number| RecordPlan::new(number % 8, ms(if number < 8 { 6000 } else { 10 })));
+    plan.append_backlog(16, 16);
+    let worker = WorkerPlan::new(Api::RunRecords, 8, Ordering::Key);
+    plan.add_worker(ms(0), worker);
+    plan.add_worker(ms(1000), worker);
+    plan
+}
+
+/// The target allows for eleven calls.
+fn one_key_in_bulk(strict_order: bool) -> Plan {
+    let mut plan = bulk_inserts(by_shard(1), Api::Run, 1);
+    plan.subscription.strict_order = strict_order;
+    plan.workers[0].ordering = Ordering::Key;
+    plan.records.iter_mut().for_each(|record| record.key = 0);
+    plan
 }
 
 fn pause_with_a_backlog() -> Plan {

@@ -21,8 +21,6 @@ pub enum Outcome {
     Rejected,
     /// The handler returned an error, or the application left a pulled record unacknowledged.
     Failed,
-    /// The handler returned an error, and the record keeps its place for another try after this time.
-    Held(Duration),
     /// The handler was cancelled, or its worker crashed.
     Dropped,
 }
@@ -59,11 +57,6 @@ pub enum WorkerEvent {
     /// A call has exceeded its time limit, and runs on.
     Overdue {
         call: usize,
-    },
-    /// The consumer has announced another try of the record whose call has just failed.
-    Held {
-        id: RecordId,
-        delay: Duration,
     },
     Ended {
         record: usize,

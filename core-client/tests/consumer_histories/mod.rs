@@ -17,7 +17,7 @@ mod tap;
 mod worker;
 
 use hstream_testkit::sample;
-use plan::{FIRST_SCHEDULE_SEED, FIRST_WORKLOAD_SEED, HOLD_SEEDS, INCIDENT_SEEDS};
+use plan::{FIRST_SCHEDULE_SEED, FIRST_WORKLOAD_SEED, INCIDENT_SEEDS, ORDER_SEEDS};
 use std::collections::BTreeSet;
 
 /// Seeds that have found a fault.
@@ -41,8 +41,8 @@ fn simulated_workloads_hold() {
         sample::every(127, 0..500).chain(sample::every(101, FIRST_WORKLOAD_SEED..FIRST_WORKLOAD_SEED + 100));
     let schedules = schedules.map(|seed| FIRST_SCHEDULE_SEED + seed);
     let incidents = sample::every(53, INCIDENT_SEEDS.start..INCIDENT_SEEDS.start + 150);
-    let holds = sample::every(53, HOLD_SEEDS.start..HOLD_SEEDS.start + 300);
-    seeds::simulate(&Vec::from_iter(workloads.chain(schedules).chain(incidents).chain(holds)));
+    let orders = sample::every(53, ORDER_SEEDS.start..ORDER_SEEDS.start + 300);
+    seeds::simulate(&Vec::from_iter(workloads.chain(schedules).chain(incidents).chain(orders)));
 }
 
 #[cfg(target_os = "linux")]

@@ -81,7 +81,8 @@ fn is_relevant(plan: &Plan, violation: &Violation, entry: &Entry) -> bool {
         };
     };
     let Some(concerned) = violation.record else { return false };
-    let shows_key = plan.subscription.strict_order && plan.records[record].key == plan.records[concerned].key;
+    let shows_key =
+        plan.orders(plan.records[record].key) && plan.records[record].key == plan.records[concerned].key;
     let shows_load = matches!(violation.rule, Rule::Idleness | Rule::Fairness) && is_near;
     record == concerned
         || (violation.rule == Rule::Blame && is_near)

@@ -113,7 +113,9 @@ impl Round<'_> {
         let mut ids = self.ids.lock().await;
         let mut batch = RecordBatch::with_capacity(count, 0);
         for (number, record) in self.plan.records.iter().enumerate().skip(ids.len()).take(count) {
-            batch.push(&format!("k{}", record.key), payload::of(self.plan, number).as_bytes());
+            let has_key = self.plan.empty_key != Some(record.key);
+            let key = if has_key { format!("k{}", record.key) } else { String::new() };
+            batch.push(&key, payload::of(self.plan, number).as_bytes());
             if !record.delay.is_zero() {
                 batch.set_delay(number - ids.len(), record.delay);
             }

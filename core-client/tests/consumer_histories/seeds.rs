@@ -46,7 +46,7 @@ pub fn simulate(seeds: &[u64]) {
 }
 
 fn plan_of(seed_or_case: &str) -> Plan {
-    seed_or_case.parse().map_or_else(|_| cases::plan(seed_or_case), Plan::new)
+    seed_or_case.parse().map_or_else(|_| cases::plan(seed_or_case).with_derived_order(), Plan::new)
 }
 
 /// Simulates a plan, and returns its report and its history.

@@ -4,17 +4,14 @@ use crate::consumer_histories::{
     history::{Event, History, Outcome, WorkerEvent},
     network::{Machine, Network},
     payload::number_of,
-    plan::{Api, HOLD_LIMIT, Incident, Plan, RecordPlan, SUBSCRIPTION, WorkerPlan, ms},
+    plan::{Api, Incident, Plan, RecordPlan, SUBSCRIPTION, WorkerPlan, ms},
     tap::Tap,
 };
 use futures::future::try_join_all;
 use hstreamdb::bindings::handlers::{
     Cancellation, cancellation, keep_call, with_lasting_calls, with_reported_calls,
 };
-use hstreamdb::{
-    Acker, Consumer, ConsumerEvent, FailureAction, HandlerContext, ReceivedRecord, RecordId, Result,
-    RunOptions,
-};
+use hstreamdb::{Acker, Consumer, ConsumerEvent, HandlerContext, ReceivedRecord, RecordId, Result};
 use std::{future::poll_fn, sync::Arc, task::Poll, time::Duration};
 use tokio::{
     task::JoinHandle,
@@ -34,7 +31,6 @@ struct Application {
     records: Vec<RecordPlan>,
     history: History,
     incident: Option<Incident>,
-    has_holds: bool,
     machine: Machine,
     /// Cancelled when a record has crashed the worker.
     killed: CancellationToken,
@@ -55,7 +51,6 @@ impl Worker {
             records: plan.records.clone(),
             history: history.clone(),
             incident: plan.incident,
-            has_holds: plan.has_holds,
             machine: machine.clone(),
             killed: CancellationToken::new(),
             stop: CancellationToken::new(),
@@ -165,7 +160,6 @@ impl Application {
         };
         let (this, options) = (self.clone(), self.plan.options());
         let options = if self.plan.outlasts_time_limit() { with_reported_calls(options) } else { options };
-        let options = if self.has_holds { self.with_holds(options) } else { options.hold_key(ms(0)) };
         let is_deploy = matches!(self.incident, Some(Incident::Deploy { .. }));
         let options = if is_deploy { with_lasting_calls(options, true) } else { options };
         let running = async {
@@ -190,15 +184,6 @@ impl Application {
             result = running => result,
             result = stopping => result,
         }
-    }
-
-    fn with_holds(self: &Arc<Self>, options: RunOptions) -> RunOptions {
-        let this = self.clone();
-        options.hold_key(HOLD_LIMIT).report_failures(move |failure, action| {
-            if let FailureAction::Retry(delay) = action {
-                this.note(WorkerEvent::Held { id: failure.ids()[0], delay });
-            }
-        })
     }
 
     async fn pull(self: &Arc<Self>, consumer: &Consumer) -> Result<()> {
@@ -289,8 +274,13 @@ impl Call {
     /// Nacks, postpones or rejects records as planned, and returns the handler's result.
     fn finish(mut self, acker: &Acker) -> Result<(), &'static str> {
         let fails = self.open.iter().any(|(.., outcome)| *outcome == Outcome::Failed);
+        let settles_backwards = self.application.plan.settles_backwards;
+        if settles_backwards {
+            self.open.reverse();
+        }
         for (record, id, outcome) in std::mem::take(&mut self.open) {
             let applied = match outcome {
+                Outcome::Acked if settles_backwards => acker.ack(&[id]).map(|()| outcome),
                 Outcome::Nacked(delay) => acker.nack(&[id], delay).map(|()| outcome),
                 Outcome::Postponed(delay) => acker.postpone(&[id], delay).map(|()| outcome),
                 Outcome::Rejected => acker.reject(&[id], "planned").map(|()| outcome),

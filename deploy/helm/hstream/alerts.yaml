@@ -130,6 +130,13 @@ groups:
           summary: "Subscription {{ $labels.subscription }} has reached its memory limit, or cannot write its dead letters"
           description: "`hstream subscription status` gives the reason and the blocking record."
 
+      - alert: HStreamKeyStalled
+        expr: hstream_subscription_stalled_key_seconds >= 300
+        labels: { severity: critical }
+        annotations:
+          summary: "Record {{ $labels.record }} of subscription {{ $labels.subscription }} has held back its key for {{ $value | humanizeDuration }}"
+          description: "`hstream subscription status {{ $labels.subscription }}` shows its error. Correct the cause, or skip the record with `hstream queue cancel {{ $labels.subscription }} {{ $labels.record }}`."
+
       - alert: HStreamUnreadRecordsExpireSoon
         # In the last quarter of the retention time. On NATS, records also expire after that time was removed; then in their last 6 hours.
         expr: |

@@ -420,7 +420,7 @@ pub struct QueueSettings {
     /// The longest wait, or 0 for the default.
     #[prost(uint64, tag = "2")]
     pub backoff_max_ms: u64,
-    /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
+    /// Whether the order by key also applies if the subscription is shared, and to upstream's consumers.
     #[prost(bool, tag = "3")]
     pub strict_order: bool,
     /// Whether all consumers share every shard.
@@ -433,6 +433,9 @@ pub struct QueueSettings {
     /// and in the response to a change of this setting, of `shared` or of `strict_order`.
     #[prost(bool, optional, tag = "6")]
     pub backoff_on_lost_worker: ::core::option::Option<bool>,
+    /// A node of 1.0 leaves it unspecified.
+    #[prost(enumeration = "Order", tag = "7")]
+    pub order: i32,
 }
 /// A field that is not set stays unchanged. At least one must be set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -464,8 +467,8 @@ pub struct AlterSubscriptionRequest {
     /// The fields from here on need 0.9 on every node. A node before 0.9 ignores them, so check the response.
     #[prost(bool, optional, tag = "10")]
     pub backoff_on_lost_worker: ::core::option::Option<bool>,
-    /// These two change only while no consumer is attached, and not for a job queue. Sharing a subscription without strict
-    /// order needs an explicit `strict_order`.
+    /// These two and `order` change only while no consumer is attached, and not for a job queue. Sharing a subscription
+    /// needs `order` or `strict_order` too, unless it has strict order or no order.
     #[prost(bool, optional, tag = "11")]
     pub shared: ::core::option::Option<bool>,
     #[prost(bool, optional, tag = "12")]
@@ -474,6 +477,9 @@ pub struct AlterSubscriptionRequest {
     /// known, `max_unacked_records` or 10,000 applies. A node before 1.0 ignores this field.
     #[prost(bool, tag = "13")]
     pub resume: bool,
+    /// A node of 1.0 ignores this field.
+    #[prost(enumeration = "Order", tag = "14")]
+    pub order: i32,
 }
 /// The settings of a subscription after a change.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -500,7 +506,8 @@ pub struct SubscriptionStatus {
     /// The reasons as text for people, without control characters.
     #[prost(string, tag = "2")]
     pub summary: ::prost::alloc::string::String,
-    /// Under strict order, the record that holds back the most others. Otherwise the oldest record read for delivery.
+    /// The failed record that has held back its key longest, or else the record that holds back the most others, or else
+    /// the oldest record read for delivery.
     #[prost(message, optional, tag = "3")]
     pub blocking_record: ::core::option::Option<BlockingRecord>,
     /// The number of attached consumers.
@@ -590,6 +597,43 @@ pub struct BlockingRecord {
     /// The number of records of its key that wait for it.
     #[prost(uint64, tag = "7")]
     pub held_back_records: u64,
+    /// If it has failed and holds back others, the milliseconds since its first failure on the current owner.
+    #[prost(uint64, optional, tag = "8")]
+    pub stalled_ms: ::core::option::Option<u64>,
+    /// The error of its last failed attempt. Not set if the caller may not read the stream.
+    #[prost(string, optional, tag = "9")]
+    pub last_error: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// The order in which the records of a subscription take effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Order {
+    Unspecified = 0,
+    /// A record waits until the earlier records of its key are settled, or ahead of it in the same consumer.
+    Key = 1,
+    None = 2,
+}
+impl Order {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ORDER_UNSPECIFIED",
+            Self::Key => "ORDER_KEY",
+            Self::None => "ORDER_NONE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ORDER_UNSPECIFIED" => Some(Self::Unspecified),
+            "ORDER_KEY" => Some(Self::Key),
+            "ORDER_NONE" => Some(Self::None),
+            _ => None,
+        }
+    }
 }
 /// docs/reference/clients/queues.md has the defaults. If the queue exists, the fields that are set are compared with it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,6 +1,6 @@
 //! Compares the settings that a caller chose for a new stream or subscription with those of an existing one.
 
-use super::messages::{SubscriptionPolicy, max_deliveries_of};
+use super::messages::{Order, SubscriptionPolicy, max_deliveries_of};
 use crate::api::{SpecialOffset, Stream, Subscription};
 use std::fmt::Debug;
 
@@ -57,6 +57,7 @@ pub struct ChosenSubscriptionSettings {
     pub backoff_base_ms: Option<u32>,
     pub backoff_max_ms: Option<u32>,
     pub strict_order: Option<bool>,
+    pub order: Option<Order>,
     pub shared: Option<bool>,
     pub hold_records: Option<bool>,
 }
@@ -69,6 +70,11 @@ impl ChosenSubscriptionSettings {
         let fixed = [
             difference("stream", Some(stream), &existing.stream_name),
             difference("strict_order", self.strict_order, queue.strict_order),
+            difference(
+                "order",
+                self.order.and_then(Order::word),
+                queue.effective_order().word().unwrap_or_default(),
+            ),
             difference("shared", self.shared, queue.shared),
         ];
         let remedy = match stream == existing.stream_name && !queue.job_queue {

@@ -7,6 +7,7 @@ mod chosen;
 mod command;
 pub mod jobs;
 mod messages;
+mod order;
 
 pub use calls::{ManagementCall, redrive_all};
 pub use chosen::{ChosenStreamSettings, ChosenSubscriptionSettings, Comparison};

@@ -133,7 +133,8 @@ logged! {
         .with_some("hold_records", call.hold_records)
         .with_some("backoff_on_lost_worker", call.backoff_on_lost_worker)
         .with_some("shared", call.shared)
-        .with_some("strict_order", call.strict_order);
+        .with_some("strict_order", call.strict_order)
+        .with_some("order", call.order().word());
 
     management::CreateQueueRequest => |call, _, _| Change::new("create_queue", &call.name)
         .with_some("order_by_key", call.order_by_key)
@@ -231,6 +232,7 @@ fn create_subscription(call: &wire::Subscription, keys: &MetadataMap) -> Change 
         .with_some("backoff_base_ms", text(keys, metadata::BACKOFF_BASE_MS))
         .with_some("backoff_max_ms", text(keys, metadata::BACKOFF_MAX_MS))
         .with_some("strict_order", text(keys, metadata::STRICT_ORDER))
+        .with_some("order", text(keys, metadata::ORDER))
         .with_some("shared", text(keys, metadata::SHARED))
         .with_some("hold_records", text(keys, metadata::HOLD_RECORDS))
 }

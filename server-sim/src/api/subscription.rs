@@ -11,6 +11,7 @@ use futures::{Stream, StreamExt as _};
 use hstreamdb_proto::api::{
     GetSubscriptionRequest, GetSubscriptionResponse, StreamingFetchRequest, Subscription,
 };
+use hstreamdb_proto::management::Order;
 use hstreamdb_proto::metadata;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -91,8 +92,11 @@ fn queue_settings(keys: &MetadataMap) -> Result<QueueSettings> {
     let mut settings = QueueSettings::default();
     settings.backoff_base_ms = milliseconds(metadata::BACKOFF_BASE_MS)?.unwrap_or(0);
     settings.backoff_max_ms = milliseconds(metadata::BACKOFF_MAX_MS)?.unwrap_or(0);
-    settings.strict_order = parsed(keys, metadata::STRICT_ORDER, "true or false")?.unwrap_or(false);
     settings.shared = parsed(keys, metadata::SHARED, "true or false")?.unwrap_or(false);
+    let order = parsed::<String>(keys, metadata::ORDER, "key or none")?;
+    let order =
+        order.map(|word| Order::from_word(&word).ok_or_else(|| malformed(metadata::ORDER, "key or none")));
+    settings.set_order(parsed(keys, metadata::STRICT_ORDER, "true or false")?, order.transpose()?)?;
     Ok(settings)
 }
 

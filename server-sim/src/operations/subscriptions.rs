@@ -190,6 +190,7 @@ pub(crate) async fn alter(
         let text = "dead_letter_stream is empty; to remove the dead-letter stream, set max_deliveries to 0";
         return Err(ServerError::new(Class::InvalidStreamName, text));
     }
+    let order = Some(request.order()).filter(|order| *order != wire::Order::Unspecified);
     let change = SettingsChange {
         ack_timeout_secs: request.ack_timeout_secs,
         max_unacked: request.max_unacked_records,
@@ -204,9 +205,10 @@ pub(crate) async fn alter(
         backoff_on_lost_worker: request.backoff_on_lost_worker,
         shared: request.shared,
         strict_order: request.strict_order,
+        order,
     };
     let has_worker_settings =
-        change.backoff_on_lost_worker.or(change.shared).or(change.strict_order).is_some();
+        change.backoff_on_lost_worker.or(change.shared).or(change.strict_order).is_some() || order.is_some();
     if request.hold_records == Some(true) {
         node.subscription(Right::Manage, id)?;
     }
@@ -263,6 +265,7 @@ fn queue(settings: QueueSettings) -> wire::QueueSettings {
         strict_order,
         shared,
         job_queue,
+        order: settings.order().into(),
         backoff_on_lost_worker: settings.backoff_on_lost_worker.then_some(true),
     }
 }

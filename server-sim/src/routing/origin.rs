@@ -44,6 +44,8 @@ pub(crate) struct Origin {
     pub(crate) reports: u32,
     /// The duration of the lease that the consumer asks for, within the supported range.
     pub(crate) lease: Option<Duration>,
+    /// Whether the consumer keeps the order of the keys among the records that it has.
+    pub(crate) keeps_key_order: Option<bool>,
     /// The listener that received the call; `None` is the main listener.
     pub(crate) listener: Option<ListenerKey>,
     /// The metadata as received.
@@ -76,6 +78,7 @@ impl Origin {
             lease: text(metadata::LEASE_MS)
                 .and_then(|ms| ms.parse::<u64>().ok())
                 .map(|ms| Duration::from_millis(ms.clamp(*LEASE_MS.start(), *LEASE_MS.end()))),
+            keeps_key_order: text(metadata::KEEPS_KEY_ORDER).and_then(|keeps| keeps.parse().ok()),
             listener: peer.and_then(|peer| peer.listener.clone()),
             keys: keys.clone(),
         }

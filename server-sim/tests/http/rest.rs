@@ -387,6 +387,43 @@ async fn fetched_records_are_redelivered_unless_acknowledged() {
 }
 
 #[tokio::test]
+async fn fetches_keep_the_order_of_a_key_unless_the_order_is_none() {
+    let dir = tempfile::tempdir().unwrap();
+    let (node, port) = start(&dir).await;
+    port.post("/v1/streams", json!({"stream_name": "s"})).await;
+    let records = ["a", "a", "a", "b"].into_iter().zip(0..).map(|(key, n)| json!({"key": key, "data": n}));
+    port.post("/v1/streams/s/records", records.collect()).await;
+    let fetch = async |id: &str, limit: u32| {
+        port.post(&format!("/v1/subscriptions/{id}/fetch"), json!({"limit": limit, "wait_ms": 60_000})).await
+    };
+    port.post("/v1/subscriptions", json!({"subscription_id": "free", "stream_name": "s", "order": "none"}))
+        .await;
+    fetch("free", 2).await;
+    assert_eq!(data(&fetch("free", 1).await["records"]), [2]);
+
+    let created = port.post("/v1/subscriptions", json!({"subscription_id": "b", "stream_name": "s"})).await;
+    assert_eq!(created["order"], "key");
+    let first = fetch("b", 2).await;
+    assert_eq!(data(&first["records"]), [0, 1]);
+    let second = fetch("b", 1).await;
+    assert_eq!(data(&second["records"]), [3]);
+    port.post("/v1/subscriptions/b/ack", json!({"lease": second["lease"]})).await;
+    let later = json!({"lease": first["lease"], "records": ids(&first["records"])[1..]});
+    port.post("/v1/subscriptions/b/ack", later).await;
+    super::shorten_ack_timeout(port.0, "b", &[]).await;
+    for expected in 0..3 {
+        let again = fetch("b", 1).await;
+        assert_eq!(
+            data(&again["records"]),
+            [expected],
+            "the second record has not taken effect before the first"
+        );
+        port.post("/v1/subscriptions/b/ack", json!({"lease": again["lease"]})).await;
+    }
+    stop(node).await;
+}
+
+#[tokio::test]
 async fn a_client_that_goes_away_leaves_no_consumer_behind() {
     let dir = tempfile::tempdir().unwrap();
     let (node, port) = start(&dir).await;

@@ -77,9 +77,9 @@ class Consumer:
             try:
                 records = records_of(batch)
             except CodecError as error:
-                # Without an ack the batch would be redelivered indefinitely.
-                logger.error("skipped a batch that cannot be decoded: %s", error)
-                batch.ack()
+                # Another client may be able to decode it.
+                logger.error("a batch cannot be decoded, and will be redelivered: %s", error)
+                batch.nack()
                 continue
             self._processing = True
             try:

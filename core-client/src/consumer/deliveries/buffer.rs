@@ -1,7 +1,6 @@
 //! The records that wait for the application, and the choice of the next ones.
 //!
-//! The oldest record goes first whose lane, a shard or a key, has no running handler. A held record occupies its key
-//! also if the order is by shard.
+//! The oldest record goes first whose lane, a shard or a key, has no running handler.
 
 use super::job_key::JobKey;
 use super::ranges::Ranges;
@@ -28,20 +27,6 @@ pub(super) enum Lane {
     /// Several shards, named by the first.
     Shards(u64),
     Key(u64),
-    /// In the order by shard, for a key that has a hold or has just had one.
-    ShardAndKey {
-        shard: u64,
-        key: u64,
-    },
-}
-
-impl Lane {
-    pub fn key(self) -> Option<u64> {
-        match self {
-            Lane::Key(key) | Lane::ShardAndKey { key, .. } => Some(key),
-            Lane::None | Lane::Shard(_) | Lane::Shards(_) => None,
-        }
-    }
 }
 
 /// The arrival number of a batch, and the position of a record in it.
@@ -54,6 +39,8 @@ struct Entry {
     waiting: Ranges,
     /// The records before this position are taken, or parked behind their key.
     scanned: u32,
+    /// The value of [`Buffer::applied`] at its arrival.
+    applied: u64,
     /// When the batch was last delivered.
     since: Instant,
     /// Whether a record of it was taken or parked. It then no longer uses a slot of `prefetch_batches`.
@@ -98,13 +85,15 @@ pub(super) struct Buffer {
     oldest: BTreeMap<u64, u64>,
     /// Each shard that has a running handler, and the shard that names its lane.
     busy_shards: BTreeMap<u64, u64>,
-    /// The parked records of each key that has a running handler, a held record or a record in `unparked`.
+    /// The parked records of each key that has a running handler or a record in `unparked`.
     busy_keys: HashMap<u64, VecDeque<Place>>,
     /// Parked records whose turn has come.
     unparked: VecDeque<(u64, Place)>,
     /// Redelivered records that wait for the end of the handler that still runs them, and when they arrived.
     held: Vec<(JobKey, ReceivedBatch, Instant)>,
     hasher: RandomState,
+    /// The receipt number of the last reports that the server had applied when it sent the latest batch.
+    pub applied: u64,
     arrivals: u64,
     batches: usize,
     bytes: usize,
@@ -145,7 +134,10 @@ impl Buffer {
         }
         queue.arrivals.push_back(arrival);
         (queue.records, queue.bytes) = (queue.records + batch.len(), queue.bytes + batch.encoded_bytes());
-        self.entries.insert(arrival, Entry { batch, waiting, scanned: 0, since: now, is_begun: false });
+        self.entries.insert(
+            arrival,
+            Entry { batch, waiting, scanned: 0, applied: self.applied, since: now, is_begun: false },
+        );
     }
 
     /// Keeps a batch aside until [`Buffer::resume`] is called for `job`.
@@ -175,7 +167,7 @@ impl Buffer {
         {
             return Some(Candidate { arrival, first, parked_key: Some(key) });
         }
-        let reads_keys = order == Order::Key || (order == Order::Shard && !self.busy_keys.is_empty());
+        let reads_keys = order == Order::Key;
         loop {
             let (&arrival, _) =
                 self.oldest.iter().find(|(_, shard)| !self.busy_shards.contains_key(shard))?;
@@ -217,21 +209,58 @@ impl Buffer {
         Some(self.hasher.hash_one(content.key_of(content.records().get(position as usize)?)))
     }
 
-    /// Returns the hash by which lanes know the key of a decoded record. `None` if the record has no key.
-    pub fn own_key(&self, batch: &ReceivedBatch, position: usize) -> Option<u64> {
-        let content = batch.content_if_decoded()?;
-        let key = content.key_of(content.records().get(position)?);
-        if key.is_empty() { None } else { Some(self.hasher.hash_one(key)) }
-    }
-
     /// Returns whether a shard has a running handler.
-    pub fn is_busy(&self, shard: u64) -> bool {
+    fn is_busy(&self, shard: u64) -> bool {
         self.busy_shards.contains_key(&shard)
     }
 
     /// Returns the batch of a candidate, and when it was delivered.
     pub fn batch_of(&self, candidate: Candidate) -> Option<(&ReceivedBatch, Instant)> {
         self.entries.get(&candidate.arrival).map(|entry| (&entry.batch, entry.since))
+    }
+
+    /// Returns the batch of a candidate and its value of [`Buffer::applied`], if that is below `number`.
+    pub fn sent_before(&self, candidate: Candidate, number: u64) -> Option<(&ReceivedBatch, u64)> {
+        let entry = self.entries.get(&candidate.arrival).filter(|entry| entry.applied < number)?;
+        Some((&entry.batch, entry.applied))
+    }
+
+    /// Returns the lowest value of [`Buffer::applied`] among the buffered batches and those that follow.
+    pub fn oldest_applied(&self) -> u64 {
+        self.entries.first_key_value().map_or(self.applied, |(_, entry)| entry.applied)
+    }
+
+    /// Returns a candidate for each batch with unscanned records, the oldest first.
+    pub fn unscanned(&self) -> Vec<Candidate> {
+        let unscanned = self.entries.iter().filter(|(_, entry)| (entry.scanned as usize) < entry.batch.len());
+        unscanned
+            .map(|(&arrival, entry)| Candidate { arrival, first: entry.scanned, parked_key: None })
+            .collect()
+    }
+
+    /// Removes some of the unscanned records of a candidate's batch. `ids` must be sorted.
+    pub fn remove_among(&mut self, candidate: Candidate, ids: &[RecordId]) {
+        let Some(entry) = self.entries.get_mut(&candidate.arrival) else { return };
+        let length = entry.batch.len();
+        let kept = length - ids.len();
+        if kept == candidate.position() {
+            self.scan(candidate.arrival, ids.len() as u32);
+            return self.remove_scanned((candidate.arrival, candidate.first), ids.len() as u32);
+        }
+        let batch = entry.batch.select(|id| ids.binary_search(id).is_err());
+        self.bytes = self.bytes + batch.buffered_bytes() - entry.batch.buffered_bytes();
+        self.records -= entry.waiting.remove_range(kept as u32, length as u32 - 1);
+        if let Some(queue) = self.queues.get_mut(&batch.shard_id()) {
+            queue.records -= ids.len();
+        }
+        entry.batch = batch;
+    }
+
+    /// Returns the waiting records of a shard.
+    pub fn waiting_in(&self, shard: u64) -> Vec<ReceivedBatch> {
+        let entries = self.entries.values().filter(|entry| entry.batch.shard_id() == shard);
+        let first_of = |entry: &Entry| entry.waiting.iter().next().map_or(0, |(first, _)| first as usize);
+        entries.map(|entry| entry.batch.slice(first_of(entry)..entry.batch.len())).collect()
     }
 
     /// Takes up to `max` records of a candidate and occupies their lane. Returns their batch and positions.
@@ -247,10 +276,7 @@ impl Buffer {
         let count = if parked_key.is_some() { 1 } else { max.clamp(1, batch.len() - first as usize) as u32 };
         let lane = match order {
             Order::None => Lane::None,
-            Order::Shard => match parked_key {
-                Some(key) => Lane::ShardAndKey { shard: batch.shard_id(), key },
-                None => Lane::Shard(batch.shard_id()),
-            },
+            Order::Shard => Lane::Shard(batch.shard_id()),
             Order::Key => parked_key.or_else(|| self.key_at(entry, first)).map_or(Lane::None, Lane::Key),
         };
         match parked_key {
@@ -258,7 +284,7 @@ impl Buffer {
                 if let Some(index) = self.unparked.iter().position(|(_, place)| *place == (arrival, first)) {
                     self.unparked.remove(index);
                 }
-                if lane.key() != Some(key) {
+                if lane != Lane::Key(key) {
                     self.release(Lane::Key(key));
                 }
             }
@@ -317,27 +343,7 @@ impl Buffer {
             Lane::None => {}
             Lane::Shard(shard) | Lane::Shards(shard) => _ = self.busy_shards.insert(shard, shard),
             Lane::Key(key) => _ = self.busy_keys.entry(key).or_default(),
-            Lane::ShardAndKey { shard, key } => {
-                self.occupy(Lane::Shard(shard));
-                self.occupy(Lane::Key(key));
-            }
         }
-    }
-
-    /// Occupies a shard and one of its keys, for a job that may have either already.
-    pub fn occupy_both(&mut self, shard: u64, key: u64) -> Lane {
-        let lane = Lane::ShardAndKey { shard, key };
-        self.occupy(lane);
-        lane
-    }
-
-    /// Replaces the lane of a job by its key.
-    pub fn narrow_to_key(&mut self, lane: Lane, key: u64) -> Lane {
-        if let Lane::Shard(shard) | Lane::ShardAndKey { shard, .. } = lane {
-            self.release(Lane::Shard(shard));
-        }
-        self.occupy(Lane::Key(key));
-        Lane::Key(key)
     }
 
     /// Occupies the shards of a merged batch.
@@ -356,10 +362,6 @@ impl Buffer {
                 Some(next) => self.unparked.push_back((key, next)),
                 None => _ = self.busy_keys.remove(&key),
             },
-            Lane::ShardAndKey { shard, key } => {
-                self.release(Lane::Shard(shard));
-                self.release(Lane::Key(key));
-            }
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long an overdue call keeps its records by default, unless the order is strict.
+/// How long an overdue call keeps its records by default, unless their keys wait for it.
 const DEFAULT_MAX_OVERDUE: Duration = Duration::from_secs(30);
 
 /// The handler of a job.
@@ -17,8 +17,6 @@ pub(super) struct Handler {
     pub lane: Lane,
     /// Whether its next call waits for the end of a pause.
     pub is_paused: bool,
-    /// Whether its shard has gone to another consumer.
-    pub is_revoked: bool,
     pub clock: Clock,
 }
 
@@ -44,7 +42,7 @@ pub(super) enum Clock {
 impl Handler {
     pub fn new(signal: &Arc<CallSignal>, lane: Lane, now: Instant) -> Self {
         let clock = Clock::Running { since: now };
-        Handler { signal: Arc::clone(signal), lane, is_paused: false, is_revoked: false, clock }
+        Handler { signal: Arc::clone(signal), lane, is_paused: false, clock }
     }
 
     pub fn is_overdue(&self) -> bool {
@@ -65,7 +63,7 @@ impl Handler {
     }
 
     /// Advances the clock, and signals a limit that is exceeded.
-    pub fn check_limits(&mut self, is_job_over: bool, has_strict_order: bool, now: Instant) {
+    pub fn check_limits(&mut self, is_job_over: bool, holds_keys: bool, now: Instant) {
         let limits = self.signal.run.limits;
         let job_limit = is_job_over.then_some(Limit::Job);
         if !self.signal.is_running() {
@@ -79,7 +77,7 @@ impl Handler {
             }
             Clock::CatchingUp { limit, until } => (now >= until).then_some(limit),
             Clock::Overdue { since, .. } => {
-                let max = limits.max_overdue.or((!has_strict_order).then_some(DEFAULT_MAX_OVERDUE));
+                let max = limits.max_overdue.or((!holds_keys).then_some(DEFAULT_MAX_OVERDUE));
                 if max.is_some_and(|max| now >= since + max) {
                     self.clock = Clock::Abandoned;
                 }

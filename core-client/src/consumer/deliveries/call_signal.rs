@@ -41,8 +41,6 @@ impl Limit {
 pub(in crate::consumer) struct CallLimits {
     pub max_extension: Duration,
     pub call_timeout: Duration,
-    /// Zero if the run holds no failed record.
-    pub hold_key: Duration,
     pub max_overdue: Option<Duration>,
     pub max_overdue_handlers: Option<usize>,
     pub reruns_abandoned: bool,
@@ -74,7 +72,6 @@ impl Default for CallLimits {
         CallLimits {
             max_extension: Duration::from_secs(3600),
             call_timeout: Duration::ZERO,
-            hold_key: Duration::ZERO,
             max_overdue: None,
             max_overdue_handlers: None,
             reruns_abandoned: false,

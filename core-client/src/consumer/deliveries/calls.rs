@@ -93,7 +93,10 @@ impl Deliveries {
 
     /// Returns whether records wait only because their shards have a running handler.
     pub fn waits_for_shards(&mut self) -> bool {
-        !self.is_paused && self.has_buffered_records() && self.buffer.peek(Order::Shard).is_none()
+        self.waits.order == Order::Shard
+            && !self.is_paused
+            && self.has_buffered_records()
+            && self.buffer.peek(Order::Shard).is_none()
     }
 
     /// Cancels the calls of the runs that are stopping.
@@ -110,12 +113,13 @@ impl Deliveries {
         let interval = self.extension_interval();
         let extends_deadlines = self.kind().extends_deadlines();
         let can_extend = self.can_extend();
-        let has_strict_order = self.terms.is_some_and(|terms| terms.has_strict_order);
-        for (key, job) in &mut self.started.handled {
+        let terms = self.terms.unwrap_or_default();
+        for job in self.started.handled.values_mut() {
+            let is_overdue = job.handler.as_ref().is_some_and(Handler::is_overdue);
+            let holds_keys = is_overdue && job.holds_keys(terms);
             let Some(handler) = &mut job.handler else { continue };
-            let is_held = self.holds.is_waiting(*key);
-            let is_extended = extends_deadlines && (is_held || !job.max_extension.is_zero());
-            let is_limited = is_extended && !is_held && !job.is_offered;
+            let is_extended = extends_deadlines && !job.max_extension.is_zero();
+            let is_limited = is_extended && !job.is_offered;
             let is_job_over = is_limited && now >= job.since + job.max_extension;
             if is_job_over && handler.is_paused {
                 // No call is running, so the records return and the attempt does not fail.
@@ -124,7 +128,7 @@ impl Deliveries {
                 continue;
             }
             if !job.is_offered {
-                handler.check_limits(is_job_over, has_strict_order, now);
+                handler.check_limits(is_job_over, holds_keys, now);
             }
             let keeps_records = match handler.clock {
                 Clock::Running { .. } => !is_job_over,

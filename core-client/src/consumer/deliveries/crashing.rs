@@ -15,7 +15,7 @@ const MIN_DELAY: Duration = Duration::from_millis(100);
 const MAX_DELAY: Duration = Duration::from_secs(10);
 
 impl Deliveries {
-    /// Returns the delay for a crashing record, if a handler already has one. Later records then overtake it, so this
+    /// Returns the delay for a crashing record, if a handler already has one. Other records then overtake it, so this
     /// needs a lease.
     pub(super) fn crashing_delay(&self, batch: &ReceivedBatch, now: Instant) -> Option<Duration> {
         if !batch.is_crashing() || !self.kind().can_postpone() {
@@ -33,6 +33,7 @@ impl Deliveries {
         for kind in [Kind::Plain(Directive::Started), Kind::Postpone(delay.as_millis() as u64)] {
             self.report(kind, runs_of(batch.ids().get(positions.clone()).unwrap_or_default()), None);
         }
+        self.hold_keys_of(&batch.slice(positions));
         // If the other record crashes this worker first, these must not be lost with it.
         (self.reports.is_due, self.wakes.session) = (true, true);
     }

@@ -130,12 +130,12 @@ impl Deliveries {
                     break;
                 }
                 // A retry must not make other records fail. It may pass newer ones, but stays ahead of them in its
-                // shard.
+                // shard. If the keys have an order, the newer one may precede the retry in its key.
                 let attempts = attempt_of(batch).cmp(&attempt_of(oldest));
-                if attempts.is_lt() || (attempts.is_gt() && is_shared) {
+                if (attempts.is_lt() && !self.keeps_key_order()) || (attempts.is_gt() && is_shared) {
                     continue;
                 }
-                if attempts.is_gt()
+                if attempts.is_ne()
                     || batch.warning() != oldest.warning()
                     || batch.is_crashing() != oldest.is_crashing()
                 {
@@ -169,19 +169,20 @@ impl Deliveries {
         Some(Gathered::Parts(parts))
     }
 
-    /// Returns the maximum size of a batch that begins with `oldest`. Retries shrink, so that a bad record takes no
-    /// others to the dead-letter stream.
+    /// Returns the maximum size of a batch that begins with `oldest`. Retries shrink, so that a bad record neither
+    /// holds back the others nor takes them to the dead-letter stream.
     fn max_merged(&self, oldest: &ReceivedBatch, records: usize) -> usize {
         let attempt = attempt_of(oldest);
         let may_have_limit = self
             .terms
             .is_some_and(|terms| terms.has_dead_letter_stream || terms.kind == SessionKind::Reports);
         let seeks_record = self.retry_sizes.seeks_invalid || oldest.warning().is_some();
+        let has_limit = |limit: u64| limit != 0 && limit != u64::from(NO_DELIVERY_LIMIT);
         match self.max_deliveries {
             _ if attempt <= 1 => records,
-            Some(0) => records,
-            Some(last) if u64::from(attempt) >= last => 1,
-            Some(last) if last == u64::from(NO_DELIVERY_LIMIT) && !seeks_record => records,
+            // Without a delivery limit, there is time to repeat a failed batch once as it was.
+            Some(limit) if attempt == 2 && !has_limit(limit) && !seeks_record => records,
+            Some(last) if has_limit(last) && u64::from(attempt) >= last => 1,
             Some(_) => self.retry_sizes.limit(attempt, records),
             // This may be the last attempt, so the server's groups stay apart.
             None if may_have_limit => records.min(oldest.len()),

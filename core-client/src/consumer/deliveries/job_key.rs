@@ -24,11 +24,6 @@ impl JobKey {
         })
     }
 
-    /// Returns the shard of the job's first record.
-    pub(super) fn shard(self) -> u64 {
-        self.shard
-    }
-
     /// Returns a key that stands for one record, and for no job.
     pub(super) fn of_record(id: &RecordId) -> JobKey {
         JobKey { shard: id.shard_id, batch: id.batch_id, delivery: 0, first: id.batch_index }

@@ -2,7 +2,6 @@
 //!
 //! ```text
 //! waiting (`buffer`) → offered → started (`started`) → settled (`pending_acks`)
-//!        │                │         ├→ held (`holds`) → started
 //!        │                │         └→ delayed or rejected (`released`)
 //!        └────────────────┴→ dropped with their session, or returned to the server
 //! ```
@@ -18,13 +17,14 @@ mod crashing;
 mod credit;
 mod failure_cost;
 mod gathering;
-mod holds;
 mod identity;
 mod job_key;
+mod key_order;
 mod lasting;
 mod measurements;
 mod notices;
 mod occupied;
+mod open_keys;
 mod open_records;
 mod outcomes;
 mod outlook;
@@ -50,7 +50,6 @@ pub(super) use buffer::Order;
 pub use call_signal::Cancellation;
 pub(super) use call_signal::{CallLimits, CallSignal, Limit, RunSignals};
 pub(super) use calls::Begin;
-pub(super) use holds::Prospect;
 pub(super) use identity::Identity;
 pub(super) use job_key::JobKey;
 pub(super) use notices::Notice;
@@ -110,7 +109,7 @@ pub(super) struct Deliveries {
     started: StartedRecords,
     occupied: occupied::Occupied,
     unended: unended::UnendedCalls,
-    holds: holds::Holds,
+    key_order: key_order::KeyOrder,
     pub pending_acks: PendingAcks,
     released: ReleasedRecords,
     reports: Reports,
@@ -174,7 +173,7 @@ impl Deliveries {
             started: StartedRecords::default(),
             occupied: occupied::Occupied::default(),
             unended: unended::UnendedCalls::default(),
-            holds: holds::Holds::default(),
+            key_order: key_order::KeyOrder::default(),
             pending_acks: PendingAcks::new(MAX_PENDING_ACK_RANGES),
             released: ReleasedRecords::default(),
             reports: Reports::default(),
@@ -233,7 +232,7 @@ impl Deliveries {
 
     /// Whether the server keeps the order of keys across consumers, provided that this one respects its lease.
     fn is_fenced(&self) -> bool {
-        self.terms.is_some_and(|terms| terms.kind.fences_outcomes() && terms.has_strict_order)
+        self.terms.is_some_and(|terms| terms.kind.fences_outcomes() && terms.orders_keys())
     }
 
     pub fn is_job_queue(&self) -> bool {
@@ -270,7 +269,6 @@ impl Deliveries {
         self.is_closed = true;
         self.sample_workload(Instant::now());
         self.return_offer();
-        self.return_held();
         self.wakes.all_takers = true;
         if self.has_ended {
             self.buffer.remove(None);
@@ -282,7 +280,6 @@ impl Deliveries {
         if !std::mem::replace(&mut self.has_ended, true) && !self.is_closed {
             self.error = Some(error);
         }
-        self.return_held();
         self.wakes.all_takers = true;
         if self.is_closed {
             self.buffer.remove(None);
@@ -315,7 +312,6 @@ impl Deliveries {
             self.buffer.release(handler.lane);
             self.wakes.all_takers |= self.buffer.resume(key);
             self.vacate_call(key);
-            self.holds.remove(key);
         }
         self.waits.retire(key, &mut self.wakes);
     }

@@ -1,6 +1,6 @@
 //! The records of one job that have no outcome yet. With batch limits, they can be from several stored batches.
 
-use super::pending_acks::runs_of;
+use super::pending_acks::{ids_of, runs_of};
 use super::ranges::Ranges;
 use crate::record::RecordId;
 use hstreamdb_proto::id_runs::Run;
@@ -109,9 +109,7 @@ impl OpenRecords {
     }
 
     pub fn ids(&self) -> impl Iterator<Item = RecordId> {
-        self.runs().flat_map(|Run { shard_id, batch_id, first, last }| {
-            (first..=last).map(move |batch_index| RecordId { shard_id, batch_id, batch_index })
-        })
+        self.runs().flat_map(ids_of)
     }
 
     pub fn contains(&self, id: &RecordId) -> bool {

@@ -1,8 +1,9 @@
 //! Applies the application's outcomes. The first outcome of a delivery stands.
 
-use super::pending_acks::{PendingAcksFull, runs_of};
+use super::open_records::OpenRecords;
+use super::pending_acks::{PendingAcksFull, ids_of, runs_of};
 use super::reports::Kind;
-use super::{Deliveries, DeliveryId, JobKey};
+use super::{Deliveries, DeliveryId, JobKey, SessionTerms};
 use crate::record::RecordId;
 use hstreamdb_proto::directives::{self, Directive};
 use hstreamdb_proto::id_runs::Run;
@@ -57,8 +58,8 @@ impl Deliveries {
 
     /// Whether the application has received a record since the earlier deliveries became void.
     fn is_current(&self, id: &RecordId) -> bool {
-        // With a strict order, one position per shard cannot identify the delivered records.
-        let is_in_order = !self.terms.is_some_and(|terms| terms.has_strict_order);
+        // If keys can wait, one position per shard cannot identify the delivered records.
+        let is_in_order = !self.terms.is_some_and(SessionTerms::orders_keys);
         self.handed.as_ref().is_none_or(|handed| {
             (is_in_order && handed.covers(id.shard_id, id.batch_id, id.batch_index))
                 || self.started.contains(id)
@@ -76,17 +77,25 @@ impl Deliveries {
             true => runs_of(&ids.iter().filter(|id| self.may_ack(id, delivery)).copied().collect::<Vec<_>>()),
             false => runs_of(ids),
         };
-        let before = self.pending_acks.unsent();
-        self.settle(runs.iter().copied(), runs.len())?;
-        self.wakes.session |= before == 0 || self.has_enough_acks();
+        if self.is_next_in_turn(&runs) {
+            self.settle(runs.iter().copied(), runs.len())?;
+        } else {
+            self.read_keys(|job| ids.iter().any(|id| job.open.contains(id)));
+            self.ack_in_turn(runs.iter().copied().flat_map(ids_of))?;
+            if !self.key_order.open.acknowledged().is_empty() {
+                self.report_starts_of(&runs);
+            }
+        }
         self.close_runs(&runs, Some(false));
         Ok(())
     }
 
-    fn settle(&mut self, runs: impl Iterator<Item = Run>, count: usize) -> Result<(), Refusal> {
+    pub(super) fn settle(&mut self, runs: impl Iterator<Item = Run>, count: usize) -> Result<(), Refusal> {
+        let before = self.pending_acks.unsent();
         let runs = runs.inspect(|run| self.released.remove(*run));
         self.pending_acks.ack_runs(runs, count).map_err(|PendingAcksFull| Refusal::Full)?;
         self.notices.has_outcome = true;
+        self.wakes.session |= before == 0 || self.has_enough_acks();
         Ok(())
     }
 
@@ -149,11 +158,15 @@ impl Deliveries {
         }
         self.vacate_pulled(ids);
         let applies = |id: &&RecordId| {
-            self.is_current(id) && self.released.may_release(id, delivery) && !self.pending_acks.has(id)
+            self.is_current(id)
+                && self.released.may_release(id, delivery)
+                && !self.pending_acks.has(id)
+                && !self.key_order.open.acknowledged().contains(id)
         };
         let ids: Vec<RecordId> = ids.iter().filter(applies).copied().collect();
         let runs = runs_of(&ids);
         let is_full = self.reports.is_full();
+        self.read_keys(|_| true);
         self.notices.has_outcome = true;
         let mut kind_of = |run| match release {
             Release::Nack { delay_ms, .. } => {
@@ -167,6 +180,7 @@ impl Deliveries {
         self.released.release(&ids, delivery, !is_full);
         self.close_runs(&runs, (!matches!(release, Release::Reject { .. })).then_some(true));
         if is_full {
+            self.leave_keys(&OpenRecords::new(&ids));
             return Err(Refusal::Full);
         }
         let reason = match release {
@@ -178,6 +192,10 @@ impl Deliveries {
         if self.kind().reports_failures() {
             reports.into_iter().for_each(|(kind, run)| self.reports.push(kind, [run], reason.as_ref()));
             (self.reports.is_due, self.wakes.session) = (true, true);
+        }
+        match release {
+            Release::Reject { .. } => self.pass_keys(&ids),
+            Release::Nack { .. } | Release::Postpone { .. } => self.fail_keys(ids),
         }
         Ok(())
     }
@@ -213,17 +231,21 @@ impl Deliveries {
     pub fn return_unseen(&mut self, ids: &[RecordId]) {
         let runs = runs_of(ids);
         self.vacate_pulled(ids);
+        self.read_keys(|_| false);
         self.close_runs(&runs, None);
         self.notices.pulled_records = self.notices.pulled_records.saturating_sub(ids.len() as u64);
         self.report(Kind::Plain(Directive::Returned), runs, None);
+        self.fail_keys(ids.iter().copied());
     }
 
     /// Returns the buffered records of some shards to the server.
     pub(super) fn return_buffered(&mut self, shards: impl IntoIterator<Item = u64>) {
         for shard in shards {
+            let batches = self.buffer.waiting_in(shard);
             for (ids, _) in self.buffer.remove(Some(shard)) {
                 self.report(Kind::Plain(Directive::Returned), runs_of(&ids), None);
             }
+            batches.iter().for_each(|batch| self.hold_keys_of(batch));
         }
     }
 
@@ -237,27 +259,35 @@ impl Deliveries {
         if self.detach(key, ending) {
             return Ok(());
         }
+        if ending != Ending::Acknowledge {
+            self.read_keys(|_| true);
+        } else if !self.key_order.open.is_empty() {
+            self.read_keys_of(key);
+        }
         let Some(mut job) = self.started.remove(key) else { return Ok(()) };
         match ending {
             Ending::Acknowledge if self.refuses_outcomes => {}
             Ending::Acknowledge => {
-                let before = self.pending_acks.unsent();
-                if let Err(refusal) = self.settle(job.open.runs(), job.open.count()) {
+                let settled = if self.key_order.open.is_empty() {
+                    self.settle(job.open.runs(), job.open.count())
+                } else {
+                    self.ack_in_turn(job.open.ids())
+                };
+                if let Err(refusal) = settled {
                     self.started.insert(key, job);
                     return Err(refusal);
                 }
-                self.wakes.session |= before == 0 || self.has_enough_acks();
-                if let Some(handler) = &job.handler {
-                    self.holds.note_success(handler.lane);
+            }
+            Ending::Leave => {
+                if !job.is_reported {
+                    self.report(Kind::Plain(Directive::Started), job.open.runs(), None);
                 }
+                self.leave_keys(&job.open);
             }
-            Ending::Leave if !job.is_reported => {
-                self.report(Kind::Plain(Directive::Started), job.open.runs(), None)
-            }
-            Ending::Leave => {}
             Ending::Return if job.open.is_empty() || !self.kind().reports_starts() => {}
             Ending::Return => {
                 self.report(Kind::Plain(Directive::Returned), job.open.runs(), None);
+                self.fail_keys(job.open.ids());
                 // The buffered records of its shards would overtake it.
                 self.return_buffered(job.open.shards());
             }

@@ -46,6 +46,8 @@ pub(in crate::consumer) struct PendingAcks {
     dirty: BTreeSet<(u64, u64)>,
     /// Newest committed checkpoint by shard.
     covered: BTreeMap<u64, u64>,
+    /// The last batch of each shard that has followed an incident, until a checkpoint covers it.
+    incidents: BTreeMap<u64, u64>,
     unsent: u64,
     sent: u64,
     ranges: usize,
@@ -61,6 +63,7 @@ impl PendingAcks {
             shards: BTreeMap::new(),
             dirty: BTreeSet::new(),
             covered: BTreeMap::new(),
+            incidents: BTreeMap::new(),
             unsent: 0,
             sent: 0,
             ranges: 0,
@@ -200,6 +203,9 @@ impl PendingAcks {
     pub fn checkpoint(&mut self, shard: u64, batch: u64) {
         let covered = self.covered.entry(shard).or_default();
         *covered = (*covered).max(batch);
+        if self.incidents.get(&shard).is_some_and(|last| *last <= batch) {
+            self.incidents.remove(&shard);
+        }
         let Some(batches) = self.shards.get_mut(&shard) else { return };
         let open = match batch.checked_add(1) {
             Some(next) => batches.split_off(&next),
@@ -213,6 +219,33 @@ impl PendingAcks {
         }
         if batches.is_empty() {
             self.shards.remove(&shard);
+        }
+    }
+
+    /// Notes that the outcomes in a batch may depend on others, of which this consumer has no acknowledgement.
+    pub fn note_incident(&mut self, shard: u64, batch: u64) {
+        let last = self.incidents.entry(shard).or_default();
+        *last = batch.max(*last);
+    }
+
+    /// Returns whether the acknowledgements could skip later records of a key while a crash reopens an earlier one.
+    pub fn follow_incident(&self) -> bool {
+        !self.incidents.is_empty()
+    }
+
+    /// Drops the sent acknowledgements of records that the server has refused to settle.
+    pub fn forget(&mut self, ids: &[RecordId]) {
+        if self.sent == 0 {
+            return;
+        }
+        for Run { shard_id, batch_id, first, last } in runs_of(ids) {
+            let Some(entry) = self.shards.get_mut(&shard_id).and_then(|batches| batches.get_mut(&batch_id))
+            else {
+                continue;
+            };
+            let before = entry.ranges();
+            self.sent -= entry.sent.remove_range(first, last);
+            self.ranges = self.ranges + entry.ranges() - before;
         }
     }
 
@@ -294,6 +327,7 @@ impl PendingAcks {
         self.shards.clear();
         self.dirty.clear();
         self.covered.clear();
+        self.incidents.clear();
         self.unsent = 0;
         self.sent = 0;
         self.ranges = 0;
@@ -318,6 +352,10 @@ impl PendingAcks {
         }
         self.shards.retain(|_, batches| !batches.is_empty());
     }
+}
+
+pub(super) fn ids_of(Run { shard_id, batch_id, first, last }: Run) -> impl Iterator<Item = RecordId> {
+    (first..=last).map(move |batch_index| RecordId { shard_id, batch_id, batch_index })
 }
 
 /// Groups consecutive ids of one batch into runs.

@@ -2,6 +2,7 @@
 
 use super::buffer::Lane;
 use super::call_clock::Handler;
+use super::key_order::KeyOrder;
 use super::occupied::Occupied;
 use super::pending_acks::{Delivery, runs_of};
 use super::ranges::Ranges;
@@ -21,7 +22,7 @@ use tokio::time::Instant;
 /// Offered records start within this time, unless the application is blocked.
 const MAX_START_DELAY: Duration = Duration::from_millis(250);
 
-/// Half of the longest time that a new owner waits for a consumer without strict order.
+/// Half of the longest time that a new owner waits for a consumer that keeps no order.
 const MAX_RECONNECT_DELAY: Duration = Duration::from_millis(2500);
 
 /// The result of a session's negotiation.
@@ -33,8 +34,12 @@ pub(in crate::consumer) struct SessionTerms {
     pub has_short_ids: bool,
     /// Whether the server honours the credit in batches.
     pub counts_batches: bool,
-    /// Whether the server holds back a record until the earlier records of its key are finished.
+    /// Whether the server sends one record of a key at a time.
     pub has_strict_order: bool,
+    /// Whether the server sends several records of a key, and the consumer [keeps their order](super::key_order).
+    pub keeps_key_order: bool,
+    /// Whether the subscription's order is `none`.
+    pub is_unordered: bool,
     /// Whether the subscription has a back-off. Only a session with a lease tells.
     pub has_backoff: bool,
     /// Whether all consumers share every shard.
@@ -43,8 +48,17 @@ pub(in crate::consumer) struct SessionTerms {
     pub is_job_queue: bool,
     /// Whether the server has everything that the earlier sessions had reported.
     pub is_continued: bool,
+    /// Whether the server has waited for this consumer since a crash.
+    pub is_awaited: bool,
     /// Whether the consumer asks for merged batches and pieces. A server that lacks them ignores that.
     pub sets_message_size: bool,
+}
+
+impl SessionTerms {
+    /// Whether the later records of a key wait for a failed one.
+    pub fn orders_keys(self) -> bool {
+        self.has_strict_order || self.keeps_key_order
+    }
 }
 
 /// Identifies a stored batch, even if its id is assigned again. Later batches are greater.
@@ -72,6 +86,7 @@ pub(in crate::consumer) struct Arrival {
     delivery_count: Option<u32>,
     /// Whether the server has stated the count. It does for scheduled records, which later ones have overtaken.
     is_counted: bool,
+    follows_incident: bool,
 }
 
 impl Deliveries {
@@ -86,6 +101,7 @@ impl Deliveries {
         self.wakes.all_takers = true;
         self.reports.retain(|kind| match kind {
             Kind::Postpone(_) => terms.kind.can_postpone(),
+            Kind::Left => terms.keeps_key_order,
             // Each session begins with the whole list.
             Kind::Occupied | Kind::Vacated => false,
             Kind::Plain(Directive::Nack(_) | Directive::Reject) => terms.kind.reports_failures(),
@@ -95,7 +111,8 @@ impl Deliveries {
             Kind::Plain(_) => terms.kind.reports_starts(),
         });
         // After a crash, the server may run an earlier record of a key again, and then the later ones must follow.
-        let is_void = self.is_fenced() && !terms.is_continued && self.newest.is_some();
+        let can_catch_up = terms.is_awaited && !self.pending_acks.follow_incident();
+        let is_void = self.is_fenced() && !terms.is_continued && !can_catch_up && self.newest.is_some();
         let had_work =
             !self.started.is_empty() || self.pending_acks.unsent() + self.pending_acks.unconfirmed() > 0;
         if is_void {
@@ -110,6 +127,7 @@ impl Deliveries {
         }
         self.claim_started(now);
         self.claim_occupied();
+        self.resume_key_order();
         // The other consumers may have prefetched every record.
         self.waits.owes_ready |= terms.is_shared;
         is_void && had_work
@@ -179,7 +197,7 @@ impl Deliveries {
             job.open.clear();
             job.handler.iter().for_each(|handler| handler.signal.lose());
         }
-        self.return_lost_held();
+        self.key_order = KeyOrder::default();
         for (key, job) in self.started.remove_pulled(|_| true) {
             self.retire(key, &job);
         }
@@ -209,12 +227,14 @@ impl Deliveries {
         };
         let offered = self.started.all().filter(|(_, job)| job.is_offered && is_selected(job));
         for key in offered.map(|(key, _)| *key).collect::<Vec<JobKey>>() {
+            self.read_keys(|_| true);
             let Some(job) = self.started.remove(key) else { continue };
             let is_other = |other: &u64| shard.is_some_and(|shard| shard != *other);
             if job.is_reported || returns_all || job.open.shards().iter().any(is_other) {
                 self.report(Kind::Plain(Directive::Returned), job.open.runs(), None);
                 self.return_buffered(job.open.shards().into_iter().filter(is_other));
             }
+            self.fail_keys(job.open.ids());
             self.retire(key, &job);
             self.wakes.all_takers = true;
         }
@@ -249,12 +269,7 @@ impl Deliveries {
                     (arrival.delivery_count, arrival.is_counted) = (Some(count), true)
                 }
                 Directive::Receipt(number) => self.confirm(number, now),
-                Directive::Revoked => {
-                    for id in ids {
-                        self.revoke_held(id.shard_id);
-                        self.revoke(id.shard_id, now);
-                    }
-                }
+                Directive::Revoked => ids.iter().for_each(|id| self.revoke(id.shard_id, now)),
                 _ => {}
             }
         }
@@ -263,6 +278,8 @@ impl Deliveries {
                 (LeaseDirective::LostWorkers(lost), _) => {
                     arrival.is_crashing = lost >= u64::from(leases::CRASHING_LOSSES)
                 }
+                (LeaseDirective::Applied(number), _) => self.buffer.applied = number,
+                (LeaseDirective::AfterIncident, _) => arrival.follows_incident = true,
                 (LeaseDirective::Recall, _) => self.recall(now),
                 (LeaseDirective::Reclaimed, _) => {
                     self.workload.was_limited = true;
@@ -341,6 +358,11 @@ impl Deliveries {
         self.notice_arrival(ids[0], arrival.delivery_count, now);
         self.has_scheduled |= arrival.is_counted && arrival.delivery_count == Some(1);
         self.newest = self.newest.max(NewestBatch::of(&batch));
+        if arrival.follows_incident {
+            self.workload.was_limited = true;
+            self.pending_acks.note_incident(shard_id, batch_id);
+            self.pending_acks.forget(ids);
+        }
         let acked = match self.pending_acks.delivered(ids) {
             Delivery::Fresh => 0,
             Delivery::Partly(records) | Delivery::Known(records) => records,
@@ -356,6 +378,7 @@ impl Deliveries {
             && self.waits.taken.covers(shard_id, batch_id, ids[0].batch_index);
         let again = ((is_repeated || was_handed) && !arrival.is_counted)
             || acked > 0
+            || self.released.contains_any(ids)
             || arrival.delivery_count.is_some_and(|count| count > 1);
         let mut known = self.merge_with_started(ids, now);
         if is_behind && keeps_buffer {
@@ -397,6 +420,7 @@ impl Deliveries {
         let batch = self.without_barred(batch, now);
         if !batch.is_empty() {
             self.buffer.push(batch, now);
+            self.note_buffered();
             self.wakes.one_taker = true;
         }
     }

@@ -90,9 +90,9 @@ impl ReleasedRecords {
                 .any(|ids| ids.first().is_some_and(has_released))
     }
 
-    /// Whether a delivery of the record was nacked, rejected or postponed.
-    pub fn contains(&self, id: &RecordId) -> bool {
-        self.records.contains_key(id)
+    /// Whether a delivery of one of these records has gone back to the server.
+    pub fn contains_any(&self, ids: &[RecordId]) -> bool {
+        self.concerns(ids) && ids.iter().any(|id| self.records.contains_key(id))
     }
 
     /// Whether `delivery`, or else the latest delivery of the record, may be acknowledged.

@@ -27,6 +27,7 @@ pub(super) enum Kind {
     Postpone(u64),
     Occupied,
     Vacated,
+    Left,
 }
 
 impl Kind {
@@ -36,6 +37,7 @@ impl Kind {
             Kind::Postpone(delay_ms) => LeaseDirective::Postpone(delay_ms).entry(),
             Kind::Occupied => LeaseDirective::Occupied.entry(),
             Kind::Vacated => LeaseDirective::Vacated.entry(),
+            Kind::Left => LeaseDirective::Left.entry(),
         }
     }
 }
@@ -83,7 +85,7 @@ pub(super) struct Reports {
     pub is_due: bool,
     unconfirmed: VecDeque<Unconfirmed>,
     unconfirmed_reports: usize,
-    /// The number of the last message that asked for a receipt.
+    /// The number of the last message that asked for a receipt. It grows by one for each report, and at least by one.
     last_number: u64,
     /// The numbers of reports that have left the queue, that are confirmed, and whose confirmation is awaited.
     taken: u64,
@@ -106,6 +108,11 @@ impl Reports {
 
     pub fn is_empty(&self) -> bool {
         self.queue.is_empty()
+    }
+
+    /// Returns a receipt number that only the message with the last queued report and later ones reach.
+    pub fn last_queued_number(&self) -> u64 {
+        self.last_number + self.queue.len() as u64
     }
 
     pub fn is_full(&self) -> bool {
@@ -150,6 +157,7 @@ impl Reports {
         let mut bundle = Bundle::default();
         let mut last_kind = None;
         let mut reports = 0;
+        let taken_before = self.taken;
         let needs_receipt = is_numbered || self.awaited > self.taken;
         while reports < MAX_REPORTS_PER_MESSAGE
             && self.queue.front().is_some_and(|next| {
@@ -170,7 +178,7 @@ impl Reports {
         }
         self.is_due &= !self.queue.is_empty();
         if needs_receipt {
-            self.last_number += 1;
+            self.last_number += (self.taken - taken_before).max(1);
             bundle.entries.push(Directive::Receipt(self.last_number).entry());
             let number = self.last_number;
             let sent_at = Some(now);

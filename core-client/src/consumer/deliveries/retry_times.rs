@@ -31,8 +31,8 @@ pub(in crate::consumer) struct RetryTimes {
     pub after_nack: Option<Duration>,
     /// Without an outcome, if only the ack timeout decides.
     pub after_skip: Option<Duration>,
-    /// Whether later records with the same key run before the next delivery.
-    pub is_overtaken: bool,
+    /// Whether later records with the same key wait for the next delivery.
+    pub holds_key: bool,
 }
 
 impl Settings {
@@ -70,12 +70,8 @@ impl Deliveries {
     pub fn retry_times(&self, batch: &ReceivedBatch, positions: Range<usize>) -> RetryTimes {
         let terms = self.terms.unwrap_or_default();
         let delivery_count = batch.delivery_count();
-        let has_key = batch.content_if_decoded().is_some_and(|content| {
-            let records = content.records().get(positions).unwrap_or_default();
-            records.iter().any(|record| !content.key_of(record).is_empty())
-        });
         RetryTimes {
-            is_overtaken: has_key && !terms.has_strict_order,
+            holds_key: terms.orders_keys() && batch.has_keys(positions),
             is_last_attempt: self.is_last_attempt(delivery_count),
             after_nack: match self.own_backoff() {
                 _ if !terms.kind.reports_failures() => self.ack_timeout,

@@ -94,7 +94,7 @@ impl Deliveries {
     /// Begins a session. Returns its first message, and its credit in batches.
     ///
     /// The message carries pending acknowledgements to prevent redeliveries, but only if the server checks the
-    /// incarnation.
+    /// incarnation, and if a crash cannot have made them void.
     pub fn begin_call(&mut self, now: Instant) -> (Message, u64) {
         // A credit of 0 would mean no limit.
         let batches = self.batch_space().free.max(1);
@@ -123,7 +123,7 @@ impl Deliveries {
             heartbeat_at: now,
         });
         let mut message = Message::default();
-        if self.identity.incarnation.is_some() {
+        if self.identity.incarnation.is_some() && !self.pending_acks.follow_incident() {
             self.add_acks(&mut message, false);
         }
         (message, batches)

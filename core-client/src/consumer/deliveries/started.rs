@@ -4,9 +4,10 @@ use super::call_clock::Handler;
 use super::failure_cost::CountedOutcomes;
 use super::job_key::JobKey;
 use super::open_records::{BatchKey, OpenRecords, batch_of};
-use crate::record::RecordId;
+use super::receiving::SessionTerms;
+use crate::record::{ReceivedBatch, RecordId};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::RangeInclusive;
+use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -32,11 +33,21 @@ pub(super) struct Started {
     /// When each pulled record began, if the application reports that.
     pub begun: Vec<(RecordId, Instant)>,
     pub counted: CountedOutcomes,
+    /// Their batch and their positions in it, until their keys are [read](super::key_order).
+    pub unread_keys: Option<(ReceivedBatch, Range<usize>)>,
+    /// Whether one of those keys was not empty.
+    pub had_keys: bool,
     /// `None` for pulled records.
     pub handler: Option<Handler>,
 }
 
 impl Started {
+    /// Returns whether later records wait for these.
+    pub fn holds_keys(&self, terms: SessionTerms) -> bool {
+        let has_keys = |(batch, positions): &(ReceivedBatch, Range<usize>)| batch.has_keys(positions.clone());
+        terms.has_strict_order || self.had_keys || self.unread_keys.as_ref().is_some_and(has_keys)
+    }
+
     /// Returns whether the ack timeout of the records has ended, so that the server may deliver them again.
     pub fn has_expired(&self, ack_timeout: Duration, now: Instant) -> bool {
         !self.is_offered && now >= self.since + self.max_extension && now >= self.extended_at + ack_timeout

@@ -7,6 +7,7 @@ use super::buffer::{Candidate, Lane, Order};
 use super::call_clock::Handler;
 use super::call_signal::CallSignal;
 use super::gathering::{Gathered, first_demand, is_mergeable};
+use super::key_order::Sifted;
 use super::open_records::OpenRecords;
 use super::redelivery::RedeliveryTracker;
 use super::reports::{Kind, Receipt};
@@ -34,8 +35,6 @@ pub(in crate::consumer) struct Taken {
     pub positions: Range<usize>,
     /// If set, they may start only after [`Deliveries::begin`].
     pub receipt: Option<Receipt>,
-    /// The number of their next call. It is above 1 for a held record.
-    pub tries: u32,
 }
 
 impl Taken {
@@ -65,7 +64,6 @@ pub(in crate::consumer) enum Take {
 pub(in crate::consumer) struct HandlerDemand {
     /// One decoded record instead of a batch.
     pub is_single: bool,
-    pub order: Order,
     pub concurrency: usize,
     /// They replace those of the consumer.
     pub limits: BatchLimits,
@@ -169,11 +167,22 @@ impl Deliveries {
         self.note_activity();
     }
 
+    pub fn needs_lanes(&self) -> bool {
+        // The server gives the consumers of a shared subscription one record of a key at a time, or keeps no order.
+        !self.terms.is_some_and(|terms| terms.is_shared || terms.is_unordered)
+    }
+
+    /// Returns the records for which handlers run one call at a time.
+    pub fn order_of(&self, demand: HandlerDemand) -> Order {
+        if !self.needs_lanes() {
+            return Order::None;
+        }
+        // One handler keeps the order of keys without reading them.
+        if demand.is_single && demand.concurrency > 1 { Order::Key } else { Order::Shard }
+    }
+
     /// Takes the next job for a handler. It has begun, unless it has a receipt.
     pub fn take(&mut self, demand: HandlerDemand, signal: &Arc<CallSignal>, now: Instant) -> Take {
-        // The other consumers of a shared subscription work on the same shards, so their order cannot be kept.
-        let is_shared = self.terms.is_some_and(|terms| terms.is_shared);
-        let order = if is_shared && demand.order == Order::Shard { Order::None } else { demand.order };
         if std::mem::replace(&mut self.waits.handlers, demand.concurrency) != demand.concurrency {
             self.wakes.session = true;
         }
@@ -182,9 +191,9 @@ impl Deliveries {
             self.waits.starved_since = None;
             return Take::Wait;
         }
-        let taken = self.offer(Some((HandlerDemand { order, ..demand }, signal)), usize::MAX, now);
+        let taken = self.offer(Some((demand, signal)), usize::MAX, now);
         if matches!(taken, Take::Ready(_)) && self.waits.callers > 0 {
-            self.wakes.one_taker |= self.buffer.peek(order).is_some();
+            self.wakes.one_taker |= self.buffer.peek(self.waits.order).is_some();
         }
         taken
     }
@@ -248,6 +257,15 @@ impl Deliveries {
         self.tick_soon(now);
     }
 
+    /// Makes the timer check the deadlines of the records that no handler has.
+    pub(super) fn watch_pulled(&mut self) {
+        if self.pulled_due.is_none() {
+            let now = Instant::now();
+            self.pulled_due = Some(now);
+            self.tick_soon(now);
+        }
+    }
+
     /// Returns the pulled suspects that wait for a caller to the server.
     pub(super) fn return_offer(&mut self) {
         if let Some((Taken { key, .. }, _)) = self.waits.offer.take() {
@@ -256,8 +274,10 @@ impl Deliveries {
     }
 
     fn return_job(&mut self, key: JobKey) {
+        self.read_keys(|_| true);
         if let Some(job) = self.started.remove(key) {
             self.report(Kind::Plain(Directive::Returned), job.open.runs(), None);
+            self.fail_keys(job.open.ids());
             self.retire(key, &job);
         }
     }
@@ -282,22 +302,21 @@ impl Deliveries {
             return Take::Wait;
         }
         let demand = handler.map(|(demand, _)| demand);
-        let order = demand.map_or(Order::None, |demand| demand.order);
+        let order = demand.map_or(Order::None, |demand| self.order_of(demand));
         let was_unread = !self.may_read();
         self.waits.order = order;
         let taken = loop {
             let has_lapsed = self.has_lapsed(now);
-            let candidate = self.buffer.peek(order).filter(|_| !has_lapsed);
-            if !self.holds.is_empty()
-                && !has_lapsed
-                && let Some((_, signal)) = handler
-                && let Some(take) = self.offer_held(signal, candidate.is_some(), now)
-            {
-                break take;
-            }
-            let Some(candidate) = candidate else {
+            let Some(candidate) = self.buffer.peek(order).filter(|_| !has_lapsed) else {
                 break self.starve(demand.map_or(1, |demand| demand.concurrency), now);
             };
+            let is_single =
+                max == 1 || candidate.is_parked() || demand.is_some_and(|demand| demand.is_single);
+            match if is_single { self.sift_candidate(candidate) } else { self.sift_buffer() } {
+                Sifted::Kept => {}
+                Sifted::Returned => continue,
+                Sifted::Decode(batches) => break Take::Decode(batches),
+            }
             if let Some(taken) = self.offer_candidate(candidate, handler, max, now) {
                 break taken;
             }
@@ -394,14 +413,7 @@ impl Deliveries {
                 return Some(Take::Wait);
             }
         }
-        let (batch, positions, mut lane) = self.buffer.take(candidate, max, order)?;
-        // A success allows its key another hold, so the lane must name the key.
-        if self.holds.has_expired_keys()
-            && let Lane::Shard(shard) = lane
-            && let Some(key) = self.buffer.own_key(&batch, positions.start)
-        {
-            lane = self.buffer.occupy_both(shard, key);
-        }
+        let (batch, positions, lane) = self.buffer.take(candidate, max, order)?;
         if batch.delivery_number() == 0 {
             batch.set_delivery_number(self.released.deliver(batch.ids()));
         }
@@ -450,7 +462,7 @@ impl Deliveries {
             self.buffer.release(lane);
             return None;
         };
-        let mut taken = Taken { key, batch, positions, receipt: None, tries: 1 };
+        let mut taken = Taken { key, batch, positions, receipt: None };
         let mut job = self.job_of(&taken, handler, lane, now);
         self.waits.isolation = None;
         self.retry_sizes.suspects_record |= warning.is_some();
@@ -485,6 +497,9 @@ impl Deliveries {
             }
         }
         self.started.insert(key, job);
+        if handler.is_none() {
+            self.note_pulled(key);
+        }
         self.note_taken(now);
         Some(Take::Ready(taken))
     }
@@ -510,13 +525,14 @@ impl Deliveries {
             call: self.calls,
             redelivered: 0,
             begun: Vec::new(),
+            unread_keys: self.keeps_key_order().then(|| (taken.batch.clone(), taken.positions.clone())),
+            had_keys: false,
             handler: handler.map(|(_, signal)| Handler::new(signal, lane, now)),
         }
     }
 
-    /// Whether a handler has a job that does not just wait for its next try.
     fn has_calls(&self) -> bool {
-        self.started.handled.len() > self.holds.waiting()
+        !self.started.handled.is_empty()
     }
 
     pub(super) fn note_taken(&mut self, now: Instant) {

@@ -3,7 +3,9 @@
 //! One coarse timer samples all jobs, so that a record that is handled quickly costs neither a timer nor a report.
 
 use super::Deliveries;
+use super::open_records::OpenRecords;
 use super::reports::Kind;
+use crate::record::RecordId;
 use hstreamdb_proto::directives::Directive;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -33,7 +35,7 @@ impl Deliveries {
 
     pub fn tick(&mut self, now: Instant) {
         self.signal_if_lapsed(now);
-        self.check_holds(now);
+        self.forget_known_failures();
         self.report_starts();
         self.check_calls(now);
         self.note_lasting_calls(now);
@@ -61,7 +63,7 @@ impl Deliveries {
         self.sample_workload(now);
         // The session also adapts its heartbeat to the started records.
         self.reports.is_due |= !self.reports.is_empty();
-        self.wakes.session |= self.reports.is_due || self.is_fenced();
+        self.wakes.session |= self.reports.is_due || self.terms.is_some_and(|terms| terms.has_strict_order);
         let has_timed_waits =
             self.waits.offer.is_some() || self.waits.isolation.is_some() || self.reports.awaits_receipt();
         self.wakes.all_takers |= has_timed_waits;
@@ -107,6 +109,9 @@ impl Deliveries {
         let timeout = self.pulled_timeout();
         let auto_extend = self.auto_extend();
         self.expire_queued(now);
+        if self.started.pulled.values().any(|job| job.has_expired(timeout, now)) {
+            self.read_keys(|_| false);
+        }
         let expired = self.started.remove_pulled(|job| {
             let is_extended = now < job.since + job.max_extension;
             if is_extended && can_extend && !job.is_offered && now >= job.extended_at + interval {
@@ -116,8 +121,17 @@ impl Deliveries {
             }
             job.has_expired(timeout, now)
         });
-        expired.iter().for_each(|(_, job)| self.retry_sizes.count(job.delivery_count, true));
-        let has_pulled = !self.started.pulled.is_empty() || self.occupied.has_pulled();
+        for (_, job) in expired {
+            self.retry_sizes.count(job.delivery_count, true);
+            // The application may have received some of them again.
+            let ids: Vec<RecordId> = job.open.ids().filter(|id| !self.started.contains(id)).collect();
+            self.leave_keys(&OpenRecords::new(&ids));
+        }
+        if can_extend {
+            self.extend_waiting_acks();
+        }
+        let has_waiting_acks = !self.key_order.open.acknowledged().is_empty();
+        let has_pulled = !self.started.pulled.is_empty() || self.occupied.has_pulled() || has_waiting_acks;
         self.pulled_due = has_pulled.then(|| now + (interval / 2).max(TICK));
     }
 
@@ -126,7 +140,6 @@ impl Deliveries {
         if self.has_lapsed(now) {
             let running = self.started.handled.values().filter(|job| !job.is_offered);
             running.filter_map(|job| job.handler.as_ref()).for_each(|handler| handler.signal.lose());
-            self.return_lost_held();
         }
     }
 }

@@ -36,7 +36,7 @@ pub(in crate::consumer) struct Verdict {
 struct Kept {
     ids: Vec<RecordId>,
     verdict: Option<Verdict>,
-    /// Under strict order, a stop waits for the call as for a run, because leaving would free its key.
+    /// If later records wait for the call, so does a stop, because leaving would free their keys.
     _open: Option<WorkGuard>,
 }
 
@@ -56,7 +56,9 @@ pub(super) struct UnendedCalls {
 impl Deliveries {
     /// Records that the code of a job's call runs until [`Deliveries::end_call`].
     pub fn keep_call(&mut self, key: JobKey, ids: &[RecordId], handlers: &HandlerTracker) {
-        let open = self.terms.is_some_and(|terms| terms.has_strict_order).then(|| handlers.begin_run());
+        let terms = self.terms.unwrap_or_default();
+        let holds_keys = self.started.handled.get(&key).is_some_and(|job| job.holds_keys(terms));
+        let open = holds_keys.then(|| handlers.begin_run());
         self.unended.kept.insert(key, Kept { ids: ids.to_vec(), verdict: None, _open: open });
     }
 
@@ -84,6 +86,7 @@ impl Deliveries {
     /// Frees the slot and the lane of a job that waits for the appends of its call.
     pub fn defer(&mut self, key: JobKey) {
         self.unended.deferred += 1;
+        self.read_keys_of(key);
         if let Some(handler) = self.started.handled.get_mut(&key).and_then(|job| job.handler.as_mut()) {
             self.buffer.release(std::mem::replace(&mut handler.lane, Lane::None));
         }
@@ -104,7 +107,7 @@ impl Deliveries {
         let Some(handler) = &mut job.handler else { return false };
         self.unended.detached.insert(key, ending);
         handler.set_overdue(Instant::now());
-        // As after any failure, later records may overtake this one, unless the server holds them back.
+        // As after any failure, the records of other keys continue.
         if handler.signal.is_timed_out() {
             self.buffer.release(std::mem::replace(&mut handler.lane, Lane::None));
             self.wakes.one_taker = true;
@@ -112,6 +115,11 @@ impl Deliveries {
             if job.open.is_empty() {
                 let shards = job.open.shards();
                 self.return_buffered(shards);
+            } else {
+                let records = job.open.clone();
+                self.report_starts();
+                self.read_keys(|_| true);
+                self.leave_keys(&records);
             }
         }
         true
@@ -153,6 +161,7 @@ impl Deliveries {
         self.abandon_calls(|_| true);
         self.drop_offers(None, false);
         self.return_queued(|_| true);
+        self.return_waiting_acks();
     }
 
     /// Takes the records that abandoned calls still have out of a delivery. They use no attempt.
@@ -179,12 +188,13 @@ impl Deliveries {
         for kind in [Kind::Plain(Directive::Started), Kind::Postpone(delay.as_millis() as u64)] {
             self.report(kind, runs_of(&postponed), None);
         }
+        self.hold_keys_of(&batch.select(|id| postponed.contains(id)));
         batch.select(|id| !self.unended.barred.contains_key(id))
     }
 
     /// Returns the number of jobs that occupy a worker.
     pub fn busy_handlers(&self) -> usize {
-        let without_worker = self.unended.detached.len() + self.unended.deferred + self.holds.waiting();
+        let without_worker = self.unended.detached.len() + self.unended.deferred;
         self.started.handled.len().saturating_sub(without_worker)
     }
 

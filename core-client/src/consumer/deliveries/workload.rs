@@ -15,28 +15,18 @@ const BACKLOG_BEGIN_AGE: Duration = Duration::from_millis(500);
 /// It ends when no record has been this old for [`BACKLOG_END_DELAY`]. A limit cuts the age to about a quarter.
 const BACKLOG_END_AGE: Duration = Duration::from_millis(50);
 const BACKLOG_END_DELAY: Duration = Duration::from_secs(2);
-/// In the order by shard, the lanes are keys until this long after a hold. Each change makes the server take the
-/// backlog back again.
-const KEY_LANES_DELAY: Duration = Duration::from_secs(60);
-
 #[derive(Debug, Default)]
 pub(super) struct WorkloadMeter {
     sample: Workload,
     backlog_until: Option<Instant>,
-    key_lanes_until: Option<Instant>,
     /// The end of the ack timeout of the last records that were left without an outcome.
     pub skipped_until: Option<Instant>,
     pub failure_cost: FailureCost,
-    /// Whether the server has limited a backlog, so that keys may have overtaken each other.
+    /// Whether the server has limited a backlog or held back a key, so that keys may have overtaken each other.
     pub was_limited: bool,
 }
 
 impl Deliveries {
-    /// Returns the number of lanes that a call or a held record occupies.
-    fn busy_lanes(&self) -> usize {
-        self.busy_handlers() + self.holds.waiting()
-    }
-
     fn activity(&self) -> Activity {
         let is_asking = self.waits.callers > 0 && self.waits.starved_since.is_some();
         let has_idle_handler = is_asking && self.busy_handlers() < self.waits.handlers;
@@ -46,7 +36,7 @@ impl Deliveries {
             Activity::Paused
         } else if has_idle_handler && self.buffer.records() == 0 {
             Activity::Idle
-        } else if has_idle_handler && self.waits.order != Order::None && self.busy_lanes() > 0 {
+        } else if has_idle_handler && self.waits.order != Order::None && self.busy_handlers() > 0 {
             Activity::Ordered
         } else if self.is_filling() {
             Activity::Filling
@@ -77,17 +67,12 @@ impl Deliveries {
         if begins || (self.workload.backlog_until > Some(now) && age >= BACKLOG_END_AGE) {
             self.workload.backlog_until = Some(now + BACKLOG_END_DELAY);
         }
-        if !self.holds.is_empty() {
-            self.workload.key_lanes_until = Some(now + KEY_LANES_DELAY);
-        }
         let lanes = match self.waits.order {
             Order::None => None,
-            // The records behind a held one wait for their key, and must not crowd out the rest of their shard.
-            Order::Shard if self.workload.key_lanes_until > Some(now) && !self.is_closed => Some(Lanes::Keys),
             Order::Shard => Some(Lanes::Shards),
             Order::Key => Some(Lanes::Keys),
         };
-        // During a stop, the records of a lane queue on the server. An application that pulls may rely on shard order.
+        // A server of 1.0 keeps the order of a stop by these lanes. An application that pulls may rely on shard order.
         let backlog = match activity {
             Activity::Stopping if !self.started.pulled.is_empty() => Some(Lanes::Shards),
             Activity::Stopping => lanes,
@@ -97,7 +82,7 @@ impl Deliveries {
             activity,
             overdue_calls: self.overdue_calls() as u64,
             backlog,
-            busy_lanes: backlog.map_or(0, |_| self.busy_lanes() as u64),
+            busy_lanes: backlog.map_or(0, |_| self.busy_handlers() as u64),
             call_records: self.waits.call_records,
             failure_cost: self.workload.failure_cost.ratio(),
             has_skipped: self.workload.skipped_until > Some(now),

@@ -6,7 +6,7 @@ use super::failure::{Failure, FailureAction, FailureReason};
 use super::options::RunOptions;
 use super::scope::HandlerScope;
 use super::warnings::{self, Usage};
-use crate::consumer::deliveries::{Begin, CallSignal, DeliveryId, Ending, Limit, Prospect, Taken, Verdict};
+use crate::consumer::deliveries::{Begin, CallSignal, DeliveryId, Ending, Limit, Taken, Verdict};
 use crate::consumer::shared::ConsumerShared;
 use crate::error::{Error, Result};
 use crate::record::{ReceivedBatch, ReceivedRecord};
@@ -32,8 +32,6 @@ pub(super) enum Outcome {
     Stop(Error),
     /// Appends decide the outcome of the call with this number.
     Deferred(Deferral, u32),
-    /// The record keeps its place in its key, and the job no longer belongs to this worker.
-    Held,
 }
 
 /// The result of one call.
@@ -50,22 +48,22 @@ pub(super) trait Work: Sized + Send + 'static {
     const IS_SINGLE: bool;
 
     /// Returns the argument for a job, or the failure that keeps it from the handler.
-    fn of(job: &Job<'_>) -> Result<Self, Box<Failure>>;
+    fn of(job: &Job<'_>, batch: &ReceivedBatch) -> Result<Self, Box<Failure>>;
 }
 
 impl Work for ReceivedBatch {
     const IS_SINGLE: bool = false;
 
-    fn of(job: &Job<'_>) -> Result<Self, Box<Failure>> {
-        Ok(job.taken.batch.clone())
+    fn of(_: &Job<'_>, batch: &ReceivedBatch) -> Result<Self, Box<Failure>> {
+        Ok(batch.clone())
     }
 }
 
 impl Work for ReceivedRecord {
     const IS_SINGLE: bool = true;
 
-    fn of(job: &Job<'_>) -> Result<Self, Box<Failure>> {
-        let record = job.taken.batch.record(job.taken.positions.start);
+    fn of(job: &Job<'_>, batch: &ReceivedBatch) -> Result<Self, Box<Failure>> {
+        let record = batch.record(job.taken.positions.start);
         record.map_err(|error| Failure::unreadable(job.shared, job.taken.ids(), error).into())
     }
 }
@@ -74,8 +72,7 @@ impl Work for ReceivedRecord {
 impl Work for (ReceivedBatch, usize) {
     const IS_SINGLE: bool = true;
 
-    fn of(job: &Job<'_>) -> Result<Self, Box<Failure>> {
-        let batch = &job.taken.batch;
+    fn of(job: &Job<'_>, batch: &ReceivedBatch) -> Result<Self, Box<Failure>> {
         let position = job.taken.positions.start;
         batch.content().map_err(|error| Failure::unreadable(job.shared, job.taken.ids(), error))?;
         Ok((batch.clone(), position))
@@ -100,6 +97,12 @@ impl Job<'_> {
         DeliveryId::of(&self.taken.batch)
     }
 
+    /// Returns the job's batch for a call of the last attempt, if a retry follows that call.
+    fn before_last_try(&self, tries: u32) -> Option<ReceivedBatch> {
+        let batch = &self.taken.batch;
+        (tries <= self.options.retries && batch.is_last_attempt()).then(|| batch.before_last_try())
+    }
+
     /// Calls the handler until it succeeds or no retry is left. Unless the job `is_queued`, it has begun.
     ///
     /// The rare steps are boxed, to keep the future of every call small.
@@ -113,9 +116,7 @@ impl Job<'_> {
         F: Future<Output = Result<(), E>> + Send,
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
-        let mut tries = self.taken.tries;
-        // A held record has used up its retries.
-        let has_retries = tries == 1;
+        let mut tries = 1;
         let mut backoff = None;
         let mut last_failure = None;
         let mut has_begun = match is_queued {
@@ -123,18 +124,19 @@ impl Job<'_> {
             false => !self.shared.handlers.is_stop_requested(),
         };
         while has_begun {
-            let work = match W::of(self) {
+            let early_try = self.before_last_try(tries);
+            let batch = early_try.as_ref().unwrap_or(&self.taken.batch);
+            let work = match W::of(self, batch) {
                 Ok(work) => work,
                 Err(failure) => return Box::pin(self.give_up_on(*failure)).await,
             };
-            match self.call(handler, work, tries).await {
+            match self.call(handler, work, batch, tries).await {
                 Called::Succeeded => return Outcome::End(Ending::Acknowledge),
                 Called::Deferred(appends) => return Outcome::Deferred(appends, tries),
                 Called::Declined => {}
                 Called::Failed(mut failure) => {
                     let delays = backoff.get_or_insert_with(|| self.options.backoff());
-                    let next_delay = || if has_retries { delays.next() } else { None };
-                    if let Some(outcome) = Box::pin(self.fail(&mut failure, next_delay)).await {
+                    if let Some(outcome) = Box::pin(self.fail(&mut failure, || delays.next())).await {
                         return outcome;
                     }
                     (tries, last_failure) = (tries.saturating_add(1), Some(failure));
@@ -160,13 +162,13 @@ impl Job<'_> {
         F: Future<Output = Result<(), E>> + Send,
         E: Into<Box<dyn StdError + Send + Sync>> + Send,
     {
-        let Ok(work) = W::of(self) else { return Outcome::End(Ending::Leave) };
+        let Ok(work) = W::of(self, &self.taken.batch) else { return Outcome::End(Ending::Leave) };
         let is_lost = self.signal.is_lost();
         self.signal = CallSignal::new(&self.signal.run);
         if is_lost {
             self.signal.decide_interruption(true);
         }
-        let Called::Failed(mut failure) = self.call(handler, work, tries).await else {
+        let Called::Failed(mut failure) = self.call(handler, work, &self.taken.batch, tries).await else {
             return Outcome::End(Ending::Leave);
         };
         self.fail(&mut failure, || None).await.unwrap_or(Outcome::End(Ending::Leave))
@@ -191,6 +193,7 @@ impl Job<'_> {
         &self,
         handler: &(impl Fn(W, HandlerContext) -> F + Sync),
         work: W,
+        batch: &ReceivedBatch,
         tries: u32,
     ) -> Called
     where
@@ -208,7 +211,7 @@ impl Job<'_> {
             tries,
             has_retry: tries <= self.options.retries && self.failed_append.is_none(),
             on_error: self.options.rule(FailureReason::Error),
-            batch: self.taken.batch.clone(),
+            batch: batch.clone(),
             positions: self.taken.positions.clone(),
             scope: scope.clone(),
             failed_append: self.failed_append.clone(),
@@ -264,21 +267,10 @@ impl Job<'_> {
             return Outcome::End(Ending::Return);
         };
         if !self.is_out_of_time() {
-            return Outcome::End(self.ending_without_retry());
+            return Outcome::End(Ending::Leave);
         }
         let mut failure = last.out_of_time(self.shared, &self.options.limits);
         self.fail(&mut failure, || None).await.unwrap_or(Outcome::End(Ending::Leave))
-    }
-
-    /// Returns the ending of a failed job whose retry a stop prevents. Its key stays in order only if it returns.
-    fn ending_without_retry(&self) -> Ending {
-        let keeps_place = !self.signal.is_kept() && matches!(self.prospect(), Prospect::Held(_));
-        if keeps_place { Ending::Return } else { Ending::Leave }
-    }
-
-    fn prospect(&self) -> Prospect {
-        let Taken { key, batch, positions, .. } = self.taken;
-        self.shared.with(|deliveries| deliveries.prospect(*key, batch, positions.start, Instant::now()))
     }
 
     fn is_out_of_time(&self) -> bool {
@@ -333,7 +325,6 @@ impl Job<'_> {
         self.shared.handler_failures.fetch_add(1, Ordering::Relaxed);
         self.report(failure, action);
         Some(match action {
-            FailureAction::Retry(delay) if failure.is_held => self.hold(failure, delay).await,
             FailureAction::Retry(delay) => return self.wait_for_retry(failure, delay).await,
             FailureAction::Acknowledge => Outcome::End(Ending::Acknowledge),
             FailureAction::Stop => Outcome::Stop(failure.final_error()),
@@ -343,15 +334,15 @@ impl Job<'_> {
         })
     }
 
-    fn decide(&self, failure: &mut Failure, next_delay: impl FnOnce() -> Option<Duration>) -> FailureAction {
+    fn decide(&self, failure: &Failure, next_delay: impl FnOnce() -> Option<Duration>) -> FailureAction {
         use FailureReason::{Error, Panic, Timeout};
         let may_retry = self.failed_append.is_none() && (failure.reason != Timeout || !self.is_out_of_time());
         let mut action = self.options.on_failure.as_ref().map_or(FailureAction::Default, |decide| {
-            catch_unwind(AssertUnwindSafe(|| decide(&*failure))).unwrap_or(FailureAction::Stop)
+            catch_unwind(AssertUnwindSafe(|| decide(failure))).unwrap_or(FailureAction::Stop)
         });
         if action == FailureAction::Default {
             let may_pass = may_retry && matches!(failure.reason, Error | Panic | Timeout);
-            let delay = if may_pass { next_delay().or_else(|| self.choose_hold(failure)) } else { None };
+            let delay = if may_pass { next_delay() } else { None };
             action = delay.map_or_else(|| self.final_action(failure), FailureAction::Retry);
         }
         if matches!(action, FailureAction::Retry(_)) && !may_retry {
@@ -359,36 +350,6 @@ impl Job<'_> {
         } else {
             action
         }
-    }
-
-    /// Decides whether a record with no retry left keeps its place. If so, returns the delay of its next try.
-    fn choose_hold(&self, failure: &mut Failure) -> Option<Duration> {
-        match self.prospect() {
-            Prospect::Held(time_left) => {
-                failure.is_held = true;
-                return Some(self.options.hold_delay(failure.tries).min(time_left));
-            }
-            Prospect::Unheld => return None,
-            Prospect::Expired => failure.log_expired_hold(self.options.limits.hold_key),
-            Prospect::KeyExpired => {}
-        }
-        self.shared.with(|deliveries| deliveries.expire_key(self.taken, Instant::now()));
-        None
-    }
-
-    /// Leaves the job to any worker after `delay`. An overdue call must end first.
-    async fn hold(&self, failure: &Failure, delay: Duration) -> Outcome {
-        if self.signal.is_kept()
-            && let Some(outcome) = self.wait_for_retry(failure, Duration::ZERO).await
-        {
-            let is_ending = self.shared.handlers.stopping.is_cancelled() || self.signal.run.is_ending();
-            if !is_ending && !self.signal.is_lost() {
-                failure.log_lost_place("has a call that runs on after its time limit,");
-            }
-            return outcome;
-        }
-        self.shared.with(|deliveries| deliveries.hold(self.taken, failure.tries, delay, Instant::now()));
-        Outcome::Held
     }
 
     fn final_action(&self, failure: &Failure) -> FailureAction {
@@ -432,7 +393,7 @@ impl Job<'_> {
         };
         match (self.signal.is_lost(), is_ending) {
             (true, _) => Some(Outcome::End(Ending::Return)),
-            (false, true) => Some(Outcome::End(self.ending_without_retry())),
+            (false, true) => Some(Outcome::End(Ending::Leave)),
             // The worker cannot wait for a call that may never end, so the server schedules the retry.
             (false, false) => self.signal.is_kept().then(|| self.release(failure, false, None)),
         }

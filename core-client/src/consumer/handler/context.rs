@@ -161,8 +161,7 @@ impl HandlerContext {
         })
     }
 
-    /// Returns the number of this call within its delivery, starting at 1. Only `retries` and
-    /// [holds](crate::RunOptions::hold_key) raise it.
+    /// Returns the number of this call within its delivery, starting at 1. Only `retries` raise it.
     ///
     /// Redeliveries by the server are not counted; see [`delivery_count`](Self::delivery_count).
     pub fn tries(&self) -> u32 {
@@ -174,8 +173,8 @@ impl HandlerContext {
         self.batch.delivery_count()
     }
 
-    /// Returns whether this delivery is the [last attempt](crate::ReceivedBatch::is_last_attempt). The handler's own
-    /// `retries` belong to it.
+    /// Returns whether a failure of this call makes a dead letter: it belongs to the
+    /// [last attempt](crate::ReceivedBatch::is_last_attempt), and none of the handler's own `retries` is left.
     pub fn is_last_attempt(&self) -> bool {
         self.batch.is_last_attempt()
     }

@@ -4,10 +4,10 @@
 //! only the exceptions: a later begin with [`queue_call`], and a later end with [`keep_call`].
 
 use super::context::HandlerContext;
-use super::failure::{FailureAction, FailureReason, HOLDING, timeout_text};
+use super::failure::{FailureAction, FailureReason, timeout_text};
 use super::options::RunOptions;
 use super::scope::HandlerScope;
-use crate::consumer::deliveries::{Begin, DeliveryId, JobKey, Limit, Prospect};
+use crate::consumer::deliveries::{Begin, DeliveryId, JobKey, Limit};
 use crate::consumer::shared::Deadlines;
 use crate::consumer::{Consumer, ConsumerBuilder};
 use crate::error::{Error, ErrorKind};
@@ -172,12 +172,6 @@ pub fn is_job_queue(consumer: &Consumer) -> bool {
     consumer.0.shared.with(|deliveries| deliveries.is_job_queue())
 }
 
-/// Returns whether a record handler with these options holds the key of a failed record. A binding must then leave a
-/// failure to [`FailureAction::Default`] instead of nacking it.
-pub fn holds_keys(options: &RunOptions) -> bool {
-    options.holds_keys(true)
-}
-
 /// Returns the delay that the consumer's `nack_backoff_ms` gives after this many deliveries, unless the option is 0.
 pub fn nack_delay(consumer: &Consumer, delivery_count: u32) -> Option<Duration> {
     consumer.0.shared.settings.nack_delay(delivery_count)
@@ -192,20 +186,17 @@ pub fn next_step(context: &HandlerContext, reason: FailureReason, chosen: Failur
     {
         return None;
     }
-    let (terms, times, prospect) = consumer.upgrade()?.with(|deliveries| {
+    let (terms, times) = consumer.upgrade()?.with(|deliveries| {
         let is_open = context.ids().iter().any(|id| deliveries.may_ack(id, DeliveryId::of(batch)));
         Some((
             deliveries.terms().filter(|_| is_open)?,
             deliveries.retry_times(batch, context.positions.clone()),
-            deliveries.prospect(context.job, batch, context.positions.start, Instant::now()),
         ))
     })?;
     let may_pass = reason != FailureReason::Invalid && signal.exceeded() != Some(Limit::Job);
     let is_retried = may_pass && context.has_retry;
-    let is_held = may_pass && context.failed_append.is_none() && matches!(prospect, Prospect::Held(_));
     Some(match chosen {
         FailureAction::Default if is_retried => "retrying".to_owned(),
-        FailureAction::Default if is_held => format!("retrying{HOLDING}"),
         _ => {
             let action = chosen.or(context.on_error.apply(reason, context.ids().len(), terms).0);
             action.consequence(times, context.on_error.stops_to_catch_up())
@@ -228,4 +219,9 @@ pub fn with_queued_sink(mut builder: ConsumerBuilder) -> ConsumerBuilder {
 /// Begins the attempt of a queued record, and its `auto_extend`. Call it once for each delivery.
 pub fn begin_record(consumer: &Consumer, id: RecordId) {
     consumer.0.shared.with(|deliveries| deliveries.begin_record(id, Instant::now()));
+}
+
+/// Returns whether an application that runs records concurrently must run those of one key one at a time.
+pub fn needs_key_lanes(consumer: &Consumer) -> bool {
+    consumer.0.shared.with(|deliveries| deliveries.needs_lanes())
 }

@@ -202,7 +202,7 @@ impl<H> Dispatcher<H> {
         self.checks_keys.store(false, Ordering::Relaxed);
         let usage = self.shared.with(|deliveries| match deliveries.terms() {
             Some(terms) if terms.is_job_queue && terms.has_strict_order => Some(Usage::KeylessJob),
-            _ => self.chooses_keys(deliveries).then_some(Usage::KeylessRecord),
+            _ => (deliveries.order_of(self.demand) == Order::Key).then_some(Usage::KeylessRecord),
         });
         usage.into_iter().for_each(|usage| warnings::check(&self.shared, usage));
     }
@@ -237,14 +237,7 @@ impl<H> Dispatcher<H> {
         if self.signals.is_ending() {
             return Take::End(None);
         }
-        let order = if self.chooses_keys(deliveries) { Order::Key } else { self.demand.order };
-        deliveries.take(HandlerDemand { order, ..self.demand }, signal, now)
-    }
-
-    /// Whether the order `auto` applies, and means by key.
-    fn chooses_keys(&self, deliveries: &Deliveries) -> bool {
-        self.options.prefers_keys(self.demand.is_single)
-            && deliveries.terms().is_some_and(|terms| !terms.is_shared)
+        deliveries.take(self.demand, signal, now)
     }
 
     /// Waits as an idle worker. Returns `None` at the end of the run.
@@ -268,7 +261,6 @@ impl<H> Drop for Dispatcher<H> {
             while let Some(job) = self.queued.pop() {
                 deliveries.finish_or_leave(job.taken.key, Ending::Return);
             }
-            deliveries.return_held_of(&self.signals);
         });
     }
 }
@@ -346,7 +338,6 @@ impl<H> Worker<H> {
                 self.deferred.push(DeferredJob { taken, signal, appends, tries });
                 None
             }
-            Outcome::Held => None,
         };
     }
 

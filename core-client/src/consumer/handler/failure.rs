@@ -15,10 +15,7 @@ use std::time::Duration;
 
 /// Maximum number of causes in the description of a failure.
 const MAX_CAUSES: usize = 16;
-const OVERTAKING: &str = "; later records of its key run first[, unless the subscription has {strict_order}]";
-pub(super) const HOLDING: &str = "; later records of its key wait";
-const OVERTAKEN: &str =
-    "later records of its key overtake it[; to prevent that, set {strict_order} on the subscription]";
+const HOLDING: &str = "; later records of its key wait";
 const CATCHING_UP: &str = "[{until_caught_up} ends the run at the first failure, unless you set {on_error}]";
 
 named_enum! {
@@ -92,12 +89,12 @@ impl FailureAction {
 
     /// Says what happens next to the records, and when.
     pub(super) fn consequence(self, times: RetryTimes, stops_to_catch_up: bool) -> String {
-        let overtaking = if times.is_overtaken { advice(OVERTAKING) } else { String::new() };
+        let holding = if times.holds_key { HOLDING } else { "" };
         let with_time = |outcome: &str, delay: Option<Duration>| match delay.map(|delay| delay.as_millis()) {
-            None => format!("{outcome}{overtaking}"),
-            Some(0) => format!("{outcome}, next delivery at once{overtaking}"),
-            Some(ms @ ..1000) => format!("{outcome}, next delivery in about {ms} ms{overtaking}"),
-            Some(ms) => format!("{outcome}, next delivery in about {} s{overtaking}", ms.div_ceil(1000)),
+            None => format!("{outcome}{holding}"),
+            Some(0) => format!("{outcome}, next delivery at once{holding}"),
+            Some(ms @ ..1000) => format!("{outcome}, next delivery in about {ms} ms{holding}"),
+            Some(ms) => format!("{outcome}, next delivery in about {} s{holding}", ms.div_ceil(1000)),
         };
         match self {
             FailureAction::Skip | FailureAction::Default if times.is_last_attempt => {
@@ -132,8 +129,6 @@ pub struct Failure {
     pub(super) times: RetryTimes,
     /// Whether a stop is the default of `until_caught_up`.
     pub(super) stops_to_catch_up: bool,
-    /// Whether the record keeps its place in its key without a handler until its retry.
-    pub(super) is_held: bool,
     subscription: Arc<str>,
 }
 
@@ -198,8 +193,7 @@ impl Failure {
         let tries = if self.tries > 1 { format!(", try {}", self.tries) } else { String::new() };
         let attempt = self.delivery_count.unwrap_or(1);
         let consequence = action.consequence(self.times, self.stops_to_catch_up);
-        let holding = if self.is_held { HOLDING } else { "" };
-        let text = format!("{text} (attempt {attempt}{tries}, {consequence}{holding})");
+        let text = format!("{text} (attempt {attempt}{tries}, {consequence})");
         write_log(&self.subscription, &text, matches!(action, FailureAction::Retry(_)));
     }
 
@@ -207,17 +201,6 @@ impl Failure {
     pub(super) fn final_error(&self) -> Error {
         let error = self.error.clone();
         if self.stops_to_catch_up { error.with_remedy_for(self.error.kind(), CATCHING_UP) } else { error }
-    }
-
-    /// Warns that the record has failed for the whole time of its hold.
-    pub(super) fn log_expired_hold(&self, limit: Duration) {
-        self.log_lost_place(&format!("has failed for {} ({})", typed("hold_key_ms"), limit.as_millis()));
-    }
-
-    /// Warns that the record no longer keeps its place in its key.
-    pub(super) fn log_lost_place(&self, cause: &str) {
-        let text = format!("{} {cause} and is nacked, so {}", name_of(&self.ids), advice(OVERTAKEN));
-        write_log(&self.subscription, &text, true);
     }
 
     /// Logs that a failure action could not be applied.
@@ -263,7 +246,6 @@ impl Failure {
             delivery_count: None,
             times: RetryTimes::default(),
             stops_to_catch_up: false,
-            is_held: false,
             subscription: Arc::clone(&shared.subscription),
         }
     }

@@ -14,7 +14,7 @@ pub(super) mod warnings;
 
 pub use context::HandlerContext;
 pub use failure::{Failure, FailureAction, FailureReason};
-pub use options::{OnFailure, OrderBy, RunOptions};
+pub use options::{OnFailure, RunOptions};
 pub(super) use scope::{is_called_by_handler_of, spawn_for_handler};
 
 use super::Consumer;
@@ -26,7 +26,6 @@ use crate::record::{ReceivedBatch, ReceivedRecord};
 use attempt::Work;
 use std::error::Error as StdError;
 use std::sync::Arc;
-use std::time::Duration;
 
 /// The result of a handler in which `?` accepts any error.
 ///
@@ -147,11 +146,6 @@ impl Consumer {
         E: Into<Box<dyn StdError + Send + Sync>> + Send + 'static,
     {
         let shared = &self.0.shared;
-        if options.ordered && options.order_by == OrderBy::Key {
-            return Err(shared.error(ErrorKind::InvalidArgument, "run consumer").with_message(
-                "a batch has many keys, so ordering by key needs a handler for single records",
-            ));
-        }
         let handler = shared.settings.tracing.batch_handler(shared.origin(), handler);
         self.run_handler(options, handler).await
     }
@@ -162,7 +156,7 @@ impl Consumer {
     /// takes options, and [`with_state`] gives the handler shared state.
     ///
     /// Each record is scheduled on its own, so [concurrent](RunOptions::concurrency) handlers share a batch as far as
-    /// the [order](RunOptions::order_by) allows. For a batch that cannot be decoded, [`RunOptions::on_unreadable`]
+    /// the order of its keys allows. For a batch that cannot be decoded, [`RunOptions::on_unreadable`]
     /// applies.
     ///
     /// In all other respects this behaves like [`run`](Self::run).
@@ -236,7 +230,7 @@ impl Consumer {
         self.run_handler(options, handler).await
     }
 
-    async fn run_handler<W, H, F, E>(&self, mut options: RunOptions, handler: H) -> Result<()>
+    async fn run_handler<W, H, F, E>(&self, options: RunOptions, handler: H) -> Result<()>
     where
         W: Work,
         H: Fn(W, HandlerContext) -> F + Send + Sync + 'static,
@@ -248,12 +242,6 @@ impl Consumer {
             return Err(shared
                 .error(ErrorKind::FailedPrecondition, "run consumer")
                 .with_message("its batches go to a sink; start it without one"));
-        }
-        if options.has_unused_hold(W::IS_SINGLE) {
-            warnings::check(shared, warnings::Usage::UnusedHold);
-        }
-        if !options.holds_keys(W::IS_SINGLE) {
-            options.limits.hold_key = Duration::ZERO;
         }
         if options.on_error == FailureAction::Reject || options.on_unreadable == FailureAction::Reject {
             shared.check_reject()?;

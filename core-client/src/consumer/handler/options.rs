@@ -3,9 +3,8 @@
 use super::failure::{Failure, FailureAction, FailureReason};
 use super::warnings::Usage;
 use crate::consumer::MAX_WAIT;
-use crate::consumer::deliveries::{CallLimits, HandlerDemand, Order, SessionTerms};
+use crate::consumer::deliveries::{CallLimits, HandlerDemand, SessionTerms};
 use crate::error::Result;
-use crate::named_enum::named_enum;
 use crate::options::{OptionScope, OptionValue, Setting};
 use crate::record::BatchLimits;
 use crate::retry::RetryPolicy;
@@ -18,29 +17,10 @@ use std::time::Duration;
 /// A callback that chooses the action for each failed attempt.
 pub type OnFailure = Arc<dyn Fn(&Failure) -> FailureAction + Send + Sync>;
 
-/// The default of `hold_key_ms`.
-const DEFAULT_HOLD: Duration = Duration::from_secs(120);
-/// The shortest back-off of a held record, whose tries are not limited in number.
-const MIN_HOLD_DELAY: Duration = Duration::from_millis(50);
-
 type ReportFailure = Arc<dyn Fn(&Failure, FailureAction) + Send + Sync>;
 
 /// Runs the workers of a run instead of the Tokio runtime.
 pub(crate) type Spawner = Arc<dyn Fn(BoxFuture<'static, ()>) + Send + Sync>;
-
-named_enum! {
-    /// The records that ordered handlers process one at a time.
-    #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-    #[non_exhaustive]
-    pub enum OrderBy {
-        /// The records of a shard. A shared subscription has no such order.
-        Shard = "shard",
-        /// The records with the same key. Records without a key share one.
-        Key = "key",
-        /// `Key` for concurrent record handlers on an unshared subscription, otherwise `Shard`.
-        Auto = "auto",
-    }
-}
 
 /// Options for [`Consumer::run_with`](crate::Consumer::run_with).
 ///
@@ -78,15 +58,10 @@ named_enum! {
 #[must_use = "options do nothing until they are given to a run"]
 pub struct RunOptions {
     pub(super) concurrency: usize,
-    pub(super) ordered: bool,
-    pub(super) order_by: OrderBy,
-    /// Whether the application has chosen `ordered` or `order_by`.
-    pub(super) is_order_set: bool,
     pub(super) batch_limits: BatchLimits,
     pub(super) retries: u32,
     pub(super) retry_base: Duration,
     pub(super) retry_max: Duration,
-    is_hold_set: bool,
     pub(super) on_error: FailureAction,
     /// Whether the application has chosen `on_error`.
     pub(super) is_on_error_set: bool,
@@ -107,21 +82,17 @@ impl Default for RunOptions {
     fn default() -> Self {
         RunOptions {
             concurrency: 1,
-            ordered: true,
-            order_by: OrderBy::Auto,
-            is_order_set: false,
             batch_limits: BatchLimits::default(),
             retries: 0,
             retry_base: Duration::from_millis(100),
             retry_max: Duration::from_secs(5),
-            is_hold_set: false,
             on_error: FailureAction::Nack(None),
             is_on_error_set: false,
             on_unreadable: FailureAction::Nack(None),
             is_on_unreadable_set: false,
             on_failure: None,
             report_failures: None,
-            limits: CallLimits { hold_key: DEFAULT_HOLD, ..CallLimits::default() },
+            limits: CallLimits::default(),
             stop_timeout: Duration::from_secs(30),
             stop_grace: None,
             until_caught_up: false,
@@ -146,18 +117,9 @@ impl RunOptions {
         let setting = Setting::new(OptionScope::Handler, name, value)?;
         match setting.name() {
             "concurrency" => self.concurrency = setting.integer()?,
-            "ordered" => self = self.ordered(setting.bool()?),
-            "order_by" => {
-                self = self.order_by(match &*setting.text()? {
-                    "key" => OrderBy::Key,
-                    "auto" => OrderBy::Auto,
-                    _ => OrderBy::Shard,
-                })
-            }
             "retries" => self.retries = setting.integer()?,
             "retry_base_ms" => self.retry_base = setting.millis()?,
             "retry_max_ms" => self.retry_max = setting.millis()?,
-            "hold_key_ms" => self = self.hold_key(setting.millis()?),
             "on_error" => self = self.on_error(action(setting)?),
             "on_unreadable" => self = self.on_unreadable(action(setting)?),
             "max_ack_extension_ms" => self.limits.max_extension = setting.millis()?,
@@ -176,25 +138,13 @@ impl RunOptions {
 
     /// Sets the maximum number of concurrent handlers. At least 1; default 1.
     ///
+    /// Record handlers run one call at a time for each key, and batch handlers for each shard, unless the subscription is
+    /// shared or its [order](crate::SubscriptionOptions::order) is `none`.
+    ///
     /// If a handler is idle because all buffered batches belong to busy shards, the consumer prefetches up to
     /// `handlers` times `prefetch_batches`.
     pub fn concurrency(mut self, handlers: usize) -> Self {
         self.concurrency = handlers.max(1);
-        self
-    }
-
-    /// Sets whether the records of a shard, or [of a key](Self::order_by), are handled in order and one at a time.
-    /// Default: true.
-    pub fn ordered(mut self, ordered: bool) -> Self {
-        (self.ordered, self.is_order_set) = (ordered, true);
-        self
-    }
-
-    /// Sets which records are handled in order. Default: [`OrderBy::Auto`]. [`OrderBy::Key`] needs
-    /// [`run_records_with`](crate::Consumer::run_records_with).
-    pub fn order_by(mut self, order_by: OrderBy) -> Self {
-        self.order_by = order_by;
-        self.is_order_set = true;
         self
     }
 
@@ -234,39 +184,6 @@ impl RunOptions {
         // Cap the delays so that doubling cannot overflow.
         (self.retry_base, self.retry_max) = (base.min(MAX_WAIT), max.max(base).min(MAX_WAIT));
         self
-    }
-
-    /// Sets how long a failed record keeps its place in its key, instead of being nacked. Default: two minutes.
-    ///
-    /// Meanwhile it is retried with the [back-off](Self::retry_pauses), within the same attempt. Later records of its
-    /// key wait, and the handlers continue with other keys. After that time it is nacked, and they overtake it.
-    ///
-    /// This needs an ordered [record handler](crate::Consumer::run_records_with) whose [`on_error`](Self::on_error) is
-    /// `Nack(None)`, on a subscription that is neither shared nor strict.
-    pub fn hold_key(mut self, limit: Duration) -> Self {
-        self.limits.hold_key = limit.min(MAX_WAIT);
-        self.is_hold_set = true;
-        self
-    }
-
-    /// Returns whether the options let a failed record keep its place in its key.
-    pub(super) fn holds_keys(&self, is_single: bool) -> bool {
-        let nacks = self.last_action(FailureReason::Error) == FailureAction::Nack(None);
-        is_single && self.ordered && nacks && !self.limits.hold_key.is_zero()
-    }
-
-    /// Returns whether the application has asked for holds that its other choices rule out.
-    pub(super) fn has_unused_hold(&self, is_single: bool) -> bool {
-        self.is_hold_set && !self.limits.hold_key.is_zero() && !self.holds_keys(is_single)
-    }
-
-    /// Returns the back-off of a held record after its call number `tries`. It continues that of the retries.
-    pub(super) fn hold_delay(&self, tries: u32) -> Duration {
-        let policy = RetryPolicy { max_attempts: u32::MAX, base: self.retry_base, max: self.retry_max };
-        // More doublings exceed any maximum.
-        let doublings = tries.saturating_sub(1).min(u64::BITS);
-        let delay = policy.backoff(rand::random::<f64>).nth(doublings as usize);
-        delay.unwrap_or(self.retry_max).max(MIN_HOLD_DELAY)
     }
 
     /// Sets the action for a handler that fails or panics with no retry left. Default: [`FailureAction::Nack`].
@@ -366,30 +283,16 @@ impl RunOptions {
         self
     }
 
-    /// Returns the usages that are known when a run starts.
-    pub(super) fn usages(&self, is_single: bool) -> impl Iterator<Item = Usage> + use<> {
-        let limits =
+    /// Returns the usage of the batch limits, if they are set.
+    pub(super) fn usage_of_limits(&self, is_single: bool) -> Option<Usage> {
+        let usage =
             if is_single { Usage::LimitsWithRecords } else { Usage::BatchWait(self.batch_limits.wait) };
-        let usages = [
-            self.batch_limits.is_set().then_some(limits),
-            (self.order_by == OrderBy::Key && !self.ordered).then_some(Usage::OrderByWithoutOrder),
-        ];
-        usages.into_iter().flatten()
-    }
-
-    /// Whether the order is by key unless the subscription is shared. One handler keeps that order without hashing.
-    pub(super) fn prefers_keys(&self, is_single: bool) -> bool {
-        self.order_by == OrderBy::Auto && self.ordered && is_single && self.concurrency > 1
+        self.batch_limits.is_set().then_some(usage)
     }
 
     /// Returns what the handlers ask for: single records or batches.
     pub(super) fn demand(&self, is_single: bool) -> HandlerDemand {
-        let order = match (self.ordered, self.order_by) {
-            (false, _) => Order::None,
-            (true, OrderBy::Shard | OrderBy::Auto) => Order::Shard,
-            (true, OrderBy::Key) => Order::Key,
-        };
-        HandlerDemand { is_single, order, concurrency: self.concurrency, limits: self.batch_limits }
+        HandlerDemand { is_single, concurrency: self.concurrency, limits: self.batch_limits }
     }
 
     /// Returns the back-off delays for one batch or record.
@@ -444,8 +347,6 @@ impl fmt::Debug for RunOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("RunOptions")
             .field("concurrency", &self.concurrency)
-            .field("ordered", &self.ordered)
-            .field("order_by", &self.order_by)
             .field("batch_limits", &self.batch_limits)
             .field("retries", &self.retries)
             .field("retry_base", &self.retry_base)

@@ -55,7 +55,9 @@ where
     F: Future<Output = Result<(), E>> + Send + 'static,
     E: Into<Box<dyn StdError + Send + Sync>> + Send + 'static,
 {
-    options.usages(W::IS_SINGLE).for_each(|usage| warnings::check(shared, usage));
+    if let Some(usage) = options.usage_of_limits(W::IS_SINGLE) {
+        warnings::check(shared, usage);
+    }
     let terms = shared.with(|deliveries| deliveries.terms());
     // The subscription is unknown before the first session.
     let may_be_queue = terms.is_none_or(|terms| terms.is_job_queue);
@@ -67,10 +69,7 @@ where
     let tasks = Dispatcher::start(shared, options.clone(), handler, &signals, endings);
     let guard = RunGuard { shared, signals, tasks };
     let mut watch = pin!(async {
-        tokio::join!(
-            signal_stop(shared, &guard.signals, &options),
-            warn_of_stalls(shared, &options, W::IS_SINGLE)
-        )
+        tokio::join!(signal_stop(shared, &guard.signals, &options), warn_of_stalls(shared, &options))
     });
     let mut finished = pin!(finished);
     let mut outcome = None;
@@ -123,8 +122,7 @@ async fn signal_stop(shared: &ConsumerShared, signals: &RunSignals, options: &Ru
 }
 
 /// Never returns.
-async fn warn_of_stalls(shared: &ConsumerShared, options: &RunOptions, is_single: bool) {
-    let has_default_shard_order = !options.is_order_set && !options.prefers_keys(is_single);
+async fn warn_of_stalls(shared: &ConsumerShared, options: &RunOptions) {
     let mut previous = None;
     loop {
         tokio::time::sleep(STALL_CHECK_INTERVAL).await;
@@ -139,8 +137,7 @@ async fn warn_of_stalls(shared: &ConsumerShared, options: &RunOptions, is_single
                 return Some(Usage::UnendedCall);
             }
             let has_idle = (1..options.concurrency).contains(&deliveries.busy_handlers());
-            (has_idle && has_default_shard_order && deliveries.waits_for_shards())
-                .then_some(Usage::IdleBehindShards)
+            (has_idle && deliveries.waits_for_shards()).then_some(Usage::IdleBehindShards)
         });
         if let Some(cause) = std::mem::replace(&mut previous, cause).filter(|earlier| Some(*earlier) == cause)
         {

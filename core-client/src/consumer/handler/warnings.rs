@@ -17,11 +17,11 @@ pub enum Usage {
     UnreadableKept,
     /// It waits this long for a batch to fill.
     BatchWait(Duration),
-    /// Handlers stay idle while records wait for their shard, by default.
+    /// Handlers stay idle while records wait for their shard.
     IdleBehindShards,
     /// Concurrent handlers get a job without a key from a queue with order by key.
     KeylessJob,
-    /// Concurrent handlers with the order `auto` get a record without a key.
+    /// Concurrent handlers that keep the order of keys get a record without a key.
     KeylessRecord,
     /// An overdue call has not ended.
     UnendedCall,
@@ -31,10 +31,6 @@ pub enum Usage {
     NoSlot,
     /// A handler for single records has batch limits.
     LimitsWithRecords,
-    /// An unordered run has `order_by`.
-    OrderByWithoutOrder,
-    /// A run has `hold_key_ms`, but is unordered, takes batches or does not nack.
-    UnusedHold,
 }
 
 /// Logs the warning for `usage`, if the subscription calls for one.
@@ -64,21 +60,21 @@ fn warning(usage: Usage, terms: SessionTerms) -> Option<&'static str> {
         }
         Usage::KeylessRecord => {
             "records without a key run one at a time despite {concurrency}, because handlers keep the order of each \
-             key; give each record a key, or set {ordered} to false"
+             key; give each record a key, or set {order} to none on the subscription"
         }
         Usage::BatchWait(wait) if terms.has_strict_order && !wait.is_zero() => {
-            "under strict order a batch has at most one record per key, so with few keys every batch waits for its \
+            "on this subscription a batch has at most one record per key, so with few keys every batch waits for its \
              whole time limit; shorten that wait, or limit a batch to the number of keys"
         }
-        Usage::IdleBehindShards if !terms.is_shared => {
+        Usage::IdleBehindShards => {
             "handlers are idle while records wait, because each shard has one handler at a time; to use all of \
-             {concurrency}, set {order_by} to key or {ordered} to false; to keep the order, set {order_by} to shard"
+             {concurrency}, use a handler for single records, or set {order} to none on the subscription"
         }
         Usage::KeylessJob => {
             "jobs without a key run one at a time despite {concurrency}, because the queue is ordered by key; give each \
              job a key, or use a queue without that order"
         }
-        Usage::UnendedCall if terms.has_strict_order => {
+        Usage::UnendedCall if terms.orders_keys() => {
             "a handler still runs after its time limit, and holds back its key until it ends; make it follow its \
              cancellation signal, or set {max_overdue_ms}"
         }
@@ -94,10 +90,6 @@ fn warning(usage: Usage, terms: SessionTerms) -> Option<&'static str> {
             "no handler can start, because more than {max_overdue_handlers} still run after their time limit"
         }
         Usage::LimitsWithRecords => "batch limits have no effect: they need a handler for batches",
-        Usage::OrderByWithoutOrder => "{order_by} has no effect, because {ordered} is false",
-        Usage::UnusedHold => {
-            "{hold_key_ms} has no effect: it needs an ordered handler for single records, with {on_error} set to nack"
-        }
         _ => return None,
     })
 }

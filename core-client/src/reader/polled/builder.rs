@@ -178,7 +178,7 @@ impl PolledReaderBuilder {
     }
 
     fn session(&self, from: Start, wait: Duration) -> Session {
-        let cluster = self.client.cluster.clone();
+        let cluster = self.client.cluster.for_retry_loop();
         let gaps = Arc::new(Gaps::new(self.resource(), cluster.shared_metrics()));
         let spec =
             Spec { stream: self.stream.clone(), shard: self.shard, timeout: self.options.timeout, wait };

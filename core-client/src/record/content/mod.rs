@@ -192,25 +192,6 @@ impl BatchContent {
         }
     }
 
-    /// Returns the record at `position` in a buffer of its own.
-    pub(super) fn copy_of(&self, position: usize) -> Option<Self> {
-        let record = self.records.get(position)?;
-        let mut bytes = Vec::new();
-        // The copy is smaller than its source, whose size fits a `u32`.
-        let mut copy = |part: Part| {
-            let start = bytes.len() as u32;
-            bytes.extend_from_slice(self.slice(part.range()));
-            Part { start, end: bytes.len() as u32 }
-        };
-        let key = copy(record.key);
-        let attributes: Vec<[Part; 2]> =
-            self.pairs_of(record).iter().map(|pair| pair.map(&mut copy)).collect();
-        let payload = copy(record.payload);
-        let all_attributes = Part { start: 0, end: attributes.len() as u32 };
-        let records = vec![RecordLocation { payload, key, attributes: all_attributes, kind: record.kind }];
-        Some(BatchContent { bytes: bytes.into(), segments: None, records, attributes })
-    }
-
     /// Finds the records in decompressed content: an encoded `BatchHStreamRecords` with about `expected` records.
     ///
     /// # Errors

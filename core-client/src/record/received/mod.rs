@@ -304,19 +304,9 @@ impl ReceivedBatch {
         }))
     }
 
-    /// Returns a batch of one decoded record that does not keep this batch in memory.
-    pub(crate) fn copy_of(&self, position: usize) -> Option<Self> {
-        let id = *self.0.ids.get(position)?;
-        let content = self.content_if_decoded()?.copy_of(position)?;
-        Some(ReceivedBatch(Arc::new(Inner {
-            ids: vec![id],
-            delivery_number: AtomicU64::new(self.delivery_number()),
-            publish_time_ms: self.publish_time_ms_at(position),
-            encoded_bytes: content.size(),
-            watch: self.watch().cloned(),
-            content: OnceLock::from(Ok(content)),
-            ..self.derive()
-        })))
+    /// Returns the batch for a call of its last attempt that the handler's own `retries` will follow.
+    pub(crate) fn before_last_try(&self) -> Self {
+        self.at((0..self.len()).collect()).at_risk(self.is_crashing(), false)
     }
 
     /// Returns the details of this batch without its records.
@@ -429,9 +419,18 @@ impl ReceivedBatch {
     /// `Codec` if the content cannot be decompressed, is not a list of records, or exceeds the size limit. The batch
     /// can still be acknowledged through [`ids`](Self::ids).
     pub fn content(&self) -> Result<&BatchContent> {
+        self.decode(true)
+    }
+
+    /// Like [`content`](Self::content), for a caller that holds the consumer's lock, which the watch may need.
+    pub(crate) fn content_unwatched(&self) -> Option<&BatchContent> {
+        self.decode(false).ok()
+    }
+
+    fn decode(&self, is_watched: bool) -> Result<&BatchContent> {
         // The watch runs outside the initialisation: it may need a lock, such as Python's, whose holder waits for the
         // content.
-        let source = self.0.source.as_ref().map(|(source, positions)| (source.content(), positions));
+        let source = self.0.source.as_ref().map(|(source, positions)| (source.decode(is_watched), positions));
         let mut is_decoded_here = false;
         let content = self.0.content.get_or_init(|| {
             if let Some((source, positions)) = source {
@@ -445,6 +444,7 @@ impl ReceivedBatch {
                 .map_err(|error| error.with_resource(self.describe()))
         });
         if is_decoded_here
+            && is_watched
             && let Err(error) = content
             && let Some(watch) = self.0.watch.as_ref().and_then(Weak::upgrade)
         {
@@ -465,6 +465,13 @@ impl ReceivedBatch {
     /// Returns the content if it has been decoded successfully.
     pub(crate) fn content_if_decoded(&self) -> Option<&BatchContent> {
         self.0.content.get()?.as_ref().ok()
+    }
+
+    /// Returns whether one of these records has a key. Unless the batch is decoded, it assumes so.
+    pub(crate) fn has_keys(&self, positions: Range<usize>) -> bool {
+        let Some(content) = self.content_if_decoded() else { return !self.is_known_unreadable() };
+        let records = content.records().get(positions).unwrap_or_default();
+        records.iter().any(|record| !content.key_of(record).is_empty())
     }
 
     /// Returns one owned record.

@@ -66,7 +66,6 @@ fn excess_of_retries(timeline: &Timeline<'_>, worker: usize, waits: &[&Wait<'_>]
     let mean = records.iter().map(|record| record.handler_time).sum::<Duration>() / records.len() as u32;
     // The burst is measured in ordinary jobs. Each handler may also have one retry running and one prefetched.
     let tolerance = RETRY_BURST * mean * plan.slowness + 2 * plan.concurrency as u32 * longest + IDLE_LIMIT;
-    let may_fill_window = (timeline.plan.subscription.window as usize) < timeline.plan.keys;
     let mut excess = Duration::ZERO;
     for call in waits.chunk_by(|a, b| a.run.call == b.run.call) {
         let Wait { run, previous, .. } = call[0];
@@ -81,10 +80,6 @@ fn excess_of_retries(timeline: &Timeline<'_>, worker: usize, waits: &[&Wait<'_>]
             BTreeSet::from_iter(running.map(|wait| wait.run.call)).len() >= plan.concurrency;
         match waiting.map(|wait| wait.since).min().unwrap_or(NEVER) {
             NEVER => excess = Duration::ZERO,
-            // A held record is older than those that wait, so only its failed tries are in their way.
-            _ if matches!(previous.outcome, Outcome::Held(_)) && !run.has_failed => {}
-            // Held records that fill the window keep the others out, whatever their tries take.
-            _ if matches!(previous.outcome, Outcome::Held(_)) && may_fill_window => {}
             since if since <= previous.end && is_last_handler && previous.outcome != Outcome::Dropped => {
                 excess += time(run)
             }

@@ -102,14 +102,9 @@ fn may_be_limited(timeline: &Timeline<'_>, at: Duration, running: &[&Run], waiti
                 && at < released(timeline, run)
         })
     };
-    let awaits_try = |record: usize| {
-        let last = timeline.runs_of(record).rfind(|run| run.start <= at);
-        last.is_some_and(|run| run.end <= at && matches!(run.outcome, Outcome::Held(_)))
-    };
     let window = subscription.window as usize;
     let may_fill_window = || {
-        let is_kept = |record: &usize| awaits_timeout(record) || awaits_try(*record);
-        let held = running.len() + (0..timeline.records.len()).filter(is_kept).count();
+        let held = running.len() + (0..timeline.records.len()).filter(awaits_timeout).count();
         // Each worker is guaranteed half of an equal share.
         held > 0 && (window < MIN_DIVISIBLE || held >= window / (2 * timeline.workers.len()))
     };
@@ -134,7 +129,7 @@ fn missed_record<'a>(
     // A short buffer may be full of records that the ordering holds back.
     let may_be_blocked = plan.ordering != Ordering::None
         && plan.prefetch_batches.is_some_and(|batches| batches < MIN_DIVISIBLE);
-    let has_busy_lane = timeline.plan.has_holds || own.count() > 0;
+    let has_busy_lane = own.count() > 0;
     if calls.len() - replaced >= plan.concurrency || (may_be_blocked && has_busy_lane) {
         return None;
     }

@@ -1,7 +1,8 @@
 //! Rule 3: an orderly restart or handover repeats nothing that was acknowledged, and keeps delays and attempt counts.
 //!
 //! The same must hold without a restart, and across a seek of another shard. Only outcomes that certainly reached the
-//! server count. A crash of the server or a seek of the record's shard may undo any of them.
+//! server count. A crash of the server or a seek of the record's shard may undo any of them. An acknowledgement does not count if an earlier record of its key has
+//! failed in the same batch or loop.
 
 use super::{
     Rule, Violation,
@@ -19,7 +20,10 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
             continue;
         }
         let mut violated = |kind, reason| found.push(Violation::of_start(Rule::Outcomes, kind, run, reason));
-        if previous.outcome == Outcome::Acked && timeline.is_reported_or_resent(previous) {
+        if previous.outcome == Outcome::Acked
+            && timeline.is_reported_or_resent(previous)
+            && !timeline.has_overtaken(previous)
+        {
             let reason = format!("although w{} acknowledged it at {:.3?}", previous.worker, previous.end);
             violated("an acknowledged record repeats", reason);
         }

@@ -3,7 +3,7 @@
 use super::LEASE;
 use crate::consumer_histories::{
     history::{Entry, Event, Outcome, WorkerEvent},
-    plan::{Api, Exit, Ordering, Plan, RecordPlan, ms},
+    plan::{Exit, Ordering, Plan, RecordPlan, ms},
 };
 use hstreamdb::RecordId;
 use std::time::Duration;
@@ -53,8 +53,6 @@ pub struct Run {
     pub end: Duration,
     /// A failure under `on_error` = `nack` appears as a nack.
     pub outcome: Outcome,
-    /// Whether the handler returned an error, whatever the consumer made of it.
-    pub has_failed: bool,
 }
 
 pub struct Seek {
@@ -222,7 +220,6 @@ impl<'a> Timeline<'a> {
                     overdue: NEVER,
                     end,
                     outcome,
-                    has_failed: false,
                 });
             }
             WorkerEvent::Overdue { call } => {
@@ -232,17 +229,6 @@ impl<'a> Timeline<'a> {
                 let is_nack = outcome == Outcome::Failed && self.plan.workers[number].nack_on_error;
                 let run = self.runs.iter_mut().rfind(|run| (run.record, run.call) == (record, call)).unwrap();
                 (run.end, run.outcome) = (at, if is_nack { Outcome::Nacked(None) } else { outcome });
-                run.has_failed = outcome == Outcome::Failed;
-            }
-            WorkerEvent::Held { id, delay } => {
-                // The first call can fail before its append has returned.
-                let is_record = |run: &Run| self.records.get(run.record).is_none_or(|record| record.id == id);
-                let run =
-                    self.runs.iter_mut().rfind(|run| run.worker == number && run.end == at && is_record(run));
-                // Otherwise the consumer has cancelled the call, and does not hold a record whose call runs on.
-                if let Some(run) = run.filter(|run| run.has_failed || run.outcome == Outcome::Dropped) {
-                    run.outcome = Outcome::Held(delay);
-                }
             }
             _ => {}
         }
@@ -250,11 +236,6 @@ impl<'a> Timeline<'a> {
 
     pub fn runs_of(&self, record: usize) -> impl DoubleEndedIterator<Item = &Run> {
         self.runs_by_record[record].iter().map(|index| &self.runs[*index])
-    }
-
-    /// Returns whether a record has kept its place after a run that began before `at`.
-    pub fn was_held(&self, record: usize, at: Duration) -> bool {
-        self.runs_of(record).any(|run| run.start < at && matches!(run.outcome, Outcome::Held(_)))
     }
 
     /// Returns the runs of a record that a crash of their worker has ended before `at`.
@@ -279,17 +260,26 @@ impl<'a> Timeline<'a> {
         }
     }
 
-    /// Returns whether `holder` ran when its worker began to stop, and keeps the shard's next owner from starting
-    /// `run`.
-    pub fn holds_through_stop(&self, holder: &Run, run: &Run) -> bool {
-        let (worker, is_pulled) =
-            (&self.workers[holder.worker], self.plan.workers[holder.worker].api == Api::Pull);
-        let lane = |record: usize| {
-            if is_pulled { Some(self.records[record].id.shard_id) } else { self.lane(holder.worker, record) }
+    /// Returns whether a record waits for the earlier ones of its key.
+    pub fn is_ordered(&self, record: usize) -> bool {
+        self.plan.orders(self.records[record].key)
+    }
+
+    /// Returns whether a run began beside an earlier record of its key that the server then did not see settled.
+    pub fn has_overtaken(&self, run: &Run) -> bool {
+        let key = self.records[run.record].key;
+        let is_earlier = |other: &usize| self.records[*other].key == key && self.precedes(*other, run.record);
+        let stays_open = |other: usize| {
+            let latest = self.runs_of(other).rfind(|latest| latest.call <= run.call);
+            latest.is_some_and(|latest| {
+                let is_settled = matches!(latest.outcome, Outcome::Acked | Outcome::Rejected);
+                let is_beside = latest.end >= run.start || latest.outcome == Outcome::Failed;
+                latest.worker == run.worker
+                    && is_beside
+                    && !(is_settled && self.is_reported_or_resent(latest))
+            })
         };
-        worker.left < holder.end.min(run.start)
-            && !self.plan.subscription.shared
-            && lane(holder.record).is_some_and(|held| lane(run.record) == Some(held))
+        self.is_ordered(run.record) && (0..self.records.len()).filter(is_earlier).any(stays_open)
     }
 
     /// Returns the periods of all faults, seeks, trims and pauses. An orderly stop of a worker is no fault.

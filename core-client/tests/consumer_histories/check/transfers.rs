@@ -5,6 +5,8 @@
 //! other unused transfer is a move. The server cannot know when a job will end, so one job and a tenth of the bytes may
 //! move in vain.
 //!
+//! A worker also returns the records behind a failed one of their key. Those transfers grow no faster than the runs.
+//!
 //! A worker postpones the record of a call that it has abandoned, with growing delays, until an idle worker takes it.
 //! It also postpones a crashing record while it runs another.
 
@@ -13,11 +15,14 @@ use super::{
     timeline::{Arrival, Period, Timeline},
     waits::barred_time,
 };
-use crate::consumer_histories::plan::Ordering;
+use crate::consumer_histories::{history::Outcome, plan::Ordering};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// About what a record takes on the wire apart from its padding.
 const OVERHEAD_BYTES: usize = 30;
+
+/// The server sends this many records of a key when its failed record is settled.
+const SENT_AFTER_FAILURE: usize = 16;
 
 pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
     let plan = timeline.plan;
@@ -27,6 +32,7 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
     let excuses = Vec::from_iter(faults.chain(reassignments));
     let bytes = |record: usize| plan.records[record].bytes + OVERHEAD_BYTES;
     let mut vain = Vec::new();
+    let mut returned = Vec::new();
     // The sizes of those records, by the worker and the time of their unused arrival.
     let mut jobs = BTreeMap::<_, Vec<usize>>::new();
     for (record, arrivals) in timeline.arrivals.iter().enumerate() {
@@ -43,6 +49,10 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
                 || excuses.iter().any(|excuse| excuse.overlaps(between))
                 || (timeline.lane(first.worker, record).is_some() && has_made_room.insert(first.worker))
             {
+                continue;
+            }
+            if follows_failure(timeline, record, *first, *next) {
+                returned.push((next.at, record));
                 continue;
             }
             moves += 1;
@@ -64,6 +74,13 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
             }
         }
     }
+    let failures = timeline.runs.iter().filter(|run| run.outcome != Outcome::Acked).count();
+    let allowed = timeline.records.len() + timeline.runs.len() + SENT_AFTER_FAILURE * failures;
+    if let Some(&(at, record)) = returned.get(allowed) {
+        let kind = "failures send their keys again and again";
+        let detail = format!("{} records have returned for {failures} failures", returned.len());
+        found.push(Violation { rule: Rule::Transfers, kind, at, record: Some(record), detail });
+    }
     let needed = timeline.runs.iter().map(|run| bytes(run.record));
     let batches = jobs.iter().filter_map(|((worker, _), sizes)| {
         let limits = plan.workers[*worker].batch?;
@@ -76,6 +93,17 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
         let kind = "records move in vain";
         found.push(Violation { rule: Rule::Transfers, kind, at, record: Some(record), detail });
     }
+}
+
+/// Returns whether another record of the same key has failed at the first worker while this one was on its way or there.
+fn follows_failure(timeline: &Timeline<'_>, record: usize, first: Arrival, next: Arrival) -> bool {
+    let sent = first.at.saturating_sub(2 * timeline.transit + timeline.plan.transfer_time(1 << 20));
+    timeline.runs.iter().any(|run| {
+        run.worker == first.worker
+            && run.outcome != Outcome::Acked
+            && timeline.records[run.record].key == timeline.records[record].key
+            && Period(run.start, run.end).overlaps(Period(sent, next.at))
+    })
 }
 
 /// Returns whether a record was rightly postponed, because an abandoned call of the first worker still had it.

@@ -13,7 +13,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 /// The resolution of the rules for waits.
 pub const SAMPLE_INTERVAL: Duration = ms(100);
-/// The default of `max_overdue_ms` without strict order.
+/// The default of `max_overdue_ms` for records without order.
 const MAX_OVERDUE_TIME: Duration = ms(30_000);
 
 /// The time before a run.
@@ -41,28 +41,17 @@ pub fn of<'a>(timeline: &'a Timeline<'_>) -> Vec<Wait<'a>> {
     let unsettled = Vec::from_iter(faults.chain(timeline.reassignments().map(|at| Period(at, at))));
     // The last run of each record with the time of its release, by key.
     let mut last_runs = vec![BTreeMap::<usize, (&Run, Duration)>::new(); timeline.plan.keys];
-    let at_stops =
-        Vec::from_iter(timeline.runs.iter().filter(|run| timeline.workers[run.worker].left < run.end));
     let wait = |run: &'a Run| {
         let record = &timeline.records[run.record];
         let of_key = &mut last_runs[record.key];
-        let holders =
-            if timeline.plan.subscription.strict_order { 0..=usize::MAX } else { run.record..=run.record };
-        let held = of_key.values().filter(|(other, _)| timeline.was_held(other.record, run.start));
+        let holders = if timeline.is_ordered(run.record) { 0..=usize::MAX } else { run.record..=run.record };
         let eligible = of_key
             .range(holders)
-            .map(
-                |(number, (other, released))| {
-                    if timeline.precedes(run.record, *number) { other.end } else { *released }
-                },
-            )
-            .chain(
-                at_stops
-                    .iter()
-                    .filter(|other| timeline.holds_through_stop(other, run))
-                    .map(|other| other.end),
-            )
-            .chain(held.map(|(other, _)| other.end))
+            .map(|(number, (other, released))| {
+                // A later record of the key holds back the earlier ones only while its worker has it.
+                let has_left = timeline.precedes(run.record, *number) && !waits_for_timeout(timeline, other);
+                if has_left { other.end } else { *released }
+            })
             .fold(record.due.1, Duration::max);
         let previous =
             of_key.insert(run.record, (run, released(timeline, run))).map(|(previous, _)| previous);
@@ -93,11 +82,6 @@ pub fn barred_time(run: &Run, at: Duration) -> Duration {
 /// Returns when a run no longer holds back its record or its key.
 pub fn released(timeline: &Timeline<'_>, run: &Run) -> Duration {
     let subscription = &timeline.plan.subscription;
-    if let Outcome::Held(delay) = run.outcome
-        && !waits_for_timeout(timeline, run)
-    {
-        return run.end + delay;
-    }
     let longest_backoff = if run.outcome == Outcome::Nacked(None) {
         subscription.nack_backoff(run.delivery_count).1
     } else {
@@ -112,7 +96,7 @@ pub fn released(timeline: &Timeline<'_>, run: &Run) -> Duration {
     if !waits_for_timeout(timeline, run) {
         return match run.outcome {
             Outcome::Nacked(Some(delay)) | Outcome::Postponed(delay) => run.end + delay,
-            Outcome::Nacked(None) if subscription.strict_order => run.end + backoff,
+            Outcome::Nacked(None) if timeline.is_ordered(run.record) => run.end + backoff,
             Outcome::Nacked(None) => run.end + backoff + barred_time(run, run.end),
             _ => run.end,
         };

@@ -14,6 +14,7 @@ impl SubscriptionPlan {
     fn random(random: &mut StdRng) -> Self {
         SubscriptionPlan {
             strict_order: random.random(),
+            unordered: false,
             shared: pick(random, &[false, false, true]),
             window: pick(random, &[3, 12, 10_000, 10_000, 10_000]),
             ack_timeout: ms(pick(random, &[2000, 5000, 30_000, 30_000])),

@@ -2,18 +2,17 @@
 
 mod faults;
 mod focus;
-mod hold;
 mod incident;
+mod order;
 mod schedule;
 mod workload;
 
-pub use hold::HOLD_LIMIT;
 pub use incident::Incident;
 pub use schedule::DISTANT;
 
 use crate::consumer_histories::history::Outcome;
 use focus::Focus;
-use hstreamdb::{FailureAction, OrderBy, RunOptions, StartFrom, SubscriptionOptions};
+use hstreamdb::{FailureAction, Order, RunOptions, StartFrom, SubscriptionOptions};
 use rand::{rngs::StdRng, seq::IndexedRandom as _};
 use std::{fmt, ops::Range, time::Duration};
 
@@ -24,8 +23,8 @@ pub const SUBSCRIPTION: &str = "work";
 pub const FIRST_WORKLOAD_SEED: u64 = 10_000;
 /// Each of these seeds has an [`Incident`].
 pub const INCIDENT_SEEDS: Range<u64> = 50_000..60_000;
-/// With these seeds, failed records keep their place in their key.
-pub const HOLD_SEEDS: Range<u64> = 60_000..70_000;
+/// With these seeds, many records fail on a subscription with the default order.
+pub const ORDER_SEEDS: Range<u64> = 60_000..70_000;
 /// From here on, the plans repeat with scheduled records.
 pub const FIRST_SCHEDULE_SEED: u64 = 100_000;
 
@@ -49,10 +48,10 @@ pub struct Plan {
     /// The longest time from the first worker's connection to the end of the last run.
     pub target: Option<Duration>,
     pub incident: Option<Incident>,
-    /// Whether the workers hold the key of a failed record for [`HOLD_LIMIT`]. Otherwise they nack it at once.
-    pub has_holds: bool,
     pub shards: u32,
     pub keys: usize,
+    /// The number of the key that stands for records without a key.
+    pub empty_key: Option<usize>,
     pub subscription: SubscriptionPlan,
     /// All workers, in the order in which they join.
     pub workers: Vec<WorkerPlan>,
@@ -76,6 +75,8 @@ pub struct LinkRate {
 #[derive(Debug)]
 pub struct SubscriptionPlan {
     pub strict_order: bool,
+    /// Whether `order` is `none`.
+    pub unordered: bool,
     pub shared: bool,
     pub window: u32,
     pub ack_timeout: Duration,
@@ -105,7 +106,10 @@ pub struct WorkerPlan {
     pub api: Api,
     /// The number of handlers, or of loops that pull.
     pub concurrency: usize,
+    /// What the application needs. [`Plan::with_derived_order`] replaces it with what the subscription gives.
     pub ordering: Ordering,
+    /// Whether it gives the records of a batch their outcomes from the last to the first.
+    pub settles_backwards: bool,
     pub prefetch_batches: Option<usize>,
     pub prefetch_bytes: Option<usize>,
     pub batch: Option<BatchLimits>,
@@ -229,6 +233,9 @@ impl SubscriptionPlan {
             .max_unacked_records(self.window)
             .ack_timeout_secs(self.ack_timeout.as_secs() as u32)
             .redeliver_on_disconnect(self.redeliver_on_disconnect);
+        if self.unordered {
+            options = options.order(Order::None);
+        }
         if let Some((base, max)) = self.backoff {
             options = options.backoff_base_ms(base.as_millis() as u32).backoff_max_ms(max.as_millis() as u32);
         }
@@ -246,6 +253,7 @@ impl WorkerPlan {
             api,
             concurrency,
             ordering,
+            settles_backwards: false,
             prefetch_batches: None,
             prefetch_bytes: None,
             batch: None,
@@ -265,12 +273,7 @@ impl WorkerPlan {
         let options =
             RunOptions::new().concurrency(self.concurrency).on_error(on_error).report_failures(|_, _| {});
         let options = self.time_limit.into_iter().fold(options, RunOptions::max_ack_extension);
-        let options = options.set("max_overdue_handlers", self.concurrency as i64).unwrap();
-        match self.ordering {
-            Ordering::None => options.ordered(false),
-            Ordering::Shard => options.order_by(OrderBy::Shard),
-            Ordering::Key => options.order_by(OrderBy::Key),
-        }
+        options.set("max_overdue_handlers", self.concurrency as i64).unwrap()
     }
 }
 
@@ -291,13 +294,39 @@ impl RecordPlan {
 
 impl Plan {
     pub fn new(seed: u64) -> Plan {
-        match seed {
+        let plan = match seed {
             _ if INCIDENT_SEEDS.contains(&seed) => incident::plan(seed),
-            _ if HOLD_SEEDS.contains(&seed) => hold::plan(seed),
+            _ if ORDER_SEEDS.contains(&seed) => order::plan(seed),
             ..FIRST_WORKLOAD_SEED => Plan::with_faults(seed),
             FIRST_WORKLOAD_SEED..FIRST_SCHEDULE_SEED => workload::plan(seed),
             _ => schedule::plan(seed),
+        };
+        plan.with_derived_order()
+    }
+
+    /// Turns the subscription's order off if the first handlers need none, and gives each worker its lanes.
+    pub fn with_derived_order(mut self) -> Plan {
+        let needs_none = |worker: &WorkerPlan| worker.api != Api::Pull && worker.ordering == Ordering::None;
+        let subscription = &mut self.subscription;
+        subscription.unordered = !subscription.strict_order && self.workers.first().is_some_and(needs_none);
+        for worker in &mut self.workers {
+            worker.ordering = match worker.api {
+                _ if subscription.shared || subscription.unordered => Ordering::None,
+                Api::Pull => Ordering::None,
+                Api::RunRecords if worker.concurrency > 1 => Ordering::Key,
+                Api::RunRecords | Api::Run => Ordering::Shard,
+            };
         }
+        self
+    }
+
+    /// Returns whether the records of a key must take effect in order.
+    pub fn orders(&self, key: usize) -> bool {
+        let subscription = &self.subscription;
+        if subscription.shared {
+            return subscription.strict_order;
+        }
+        !subscription.unordered && self.empty_key != Some(key)
     }
 
     /// Returns a plan without records, workers and steps.
@@ -313,11 +342,12 @@ impl Plan {
             is_observed: true,
             target: None,
             incident: None,
-            has_holds: false,
             shards: 1,
             keys: 1,
+            empty_key: None,
             subscription: SubscriptionPlan {
                 strict_order: false,
+                unordered: false,
                 shared: false,
                 window: 10_000,
                 ack_timeout: ms(30_000),
@@ -395,6 +425,7 @@ impl fmt::Display for Plan {
             writeln!(f, "  store: exclusive {exclusive_store}, latency {store_latency:?}")?;
         }
         writeln!(f, "  focus {:?}, incident {:?}, {:?}", self.focus, self.incident, self.subscription)?;
+        writeln!(f, "  empty key: {:?}", self.empty_key)?;
         writeln!(f, "  appends: {}, then batches of {last_batch_size}", counted(appends).join(", "))?;
         let bytes = self.records.iter().map(|record| record.bytes).max().unwrap_or(0);
         writeln!(f, "  records of up to {bytes} bytes, rate {:?}", self.rate)?;

@@ -5,7 +5,7 @@ use crate::api::subscription;
 use crate::error::{Class, ServerError};
 use crate::node_state::access::Access;
 use crate::routing::origin::Origin;
-use crate::subscription::{Caller, Serving};
+use crate::subscription::{Caller, GrantedLease, Serving};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use hstream_streams::status::status;
@@ -59,6 +59,7 @@ impl Call {
             record_limit: self.origin.record_limit,
             short_ids: self.origin.short_ids,
             reports: if may_report { self.origin.reports } else { 0 },
+            keeps_key_order: self.origin.keeps_key_order,
             memory: Some(node.deliveries.clone()),
         };
         let short_ids = caller.short_ids;
@@ -72,7 +73,11 @@ impl Call {
         let backoff_base_ms = fetch.backoff_base_ms();
         let has_dead_letters = fetch.has_dead_letter_stream();
         let is_strict = fetch.has_strict_order();
+        let order = fetch.order().word();
         let mut response = with_capabilities(Response::new(fetch.boxed()));
+        if let Some(order) = order {
+            response.metadata_mut().insert(metadata::ORDER, MetadataValue::from_static(order));
+        }
         response.metadata_mut().insert(metadata::SUBSCRIPTION_INCARNATION, incarnation.into());
         if short_ids {
             response.metadata_mut().insert(metadata::ID_RUNS, MetadataValue::from_static("1"));
@@ -93,11 +98,13 @@ impl Call {
             (metadata::SHARED, is_shared),
             (metadata::JOB_QUEUE, is_job_queue),
             (metadata::SESSION_OPTIONS, lease.is_some()),
+            (metadata::SESSION_AWAITED, lease.is_some_and(|lease| lease.is_awaited)),
+            (metadata::KEEPS_KEY_ORDER, lease.is_some_and(|lease| lease.keeps_key_order)),
         ];
         for (key, _) in flags.into_iter().filter(|(_, is_set)| *is_set) {
             response.metadata_mut().insert(key, MetadataValue::from_static("true"));
         }
-        if let Some((duration, is_continued)) = lease {
+        if let Some(GrantedLease { duration, is_continued, .. }) = lease {
             let is_continued = MetadataValue::from_static(if is_continued { "true" } else { "false" });
             response.metadata_mut().insert(metadata::LEASE_MS, (duration.as_millis() as u64).into());
             response.metadata_mut().insert(metadata::SESSION_CONTINUED, is_continued);

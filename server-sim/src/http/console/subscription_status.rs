@@ -37,6 +37,8 @@ struct SubscriptionBlocker {
     attempts: u32,
     consumer: Option<String>,
     due_ms: Option<i64>,
+    held_back: u64,
+    last_error: Option<String>,
 }
 
 /// Returns the status with the caller's rights, unless the call fails or is slow.
@@ -44,7 +46,8 @@ pub(super) async fn status_of(calls: &Calls, id: &str) -> Option<SubscriptionSta
     let call = calls.manage(wire::GetSubscriptionStatusRequest { subscription_id: id.to_owned() });
     let status = tokio::time::timeout(STATUS_TIMEOUT, call).await.ok()?.ok()?;
     let describe = |record| {
-        let wire::BlockingRecord { record_id, key, state, attempts, consumer, due_ms, .. } = record;
+        let wire::BlockingRecord { record_id, key, state, attempts, consumer, due_ms, last_error, .. } =
+            record;
         SubscriptionBlocker {
             id: record_id.unwrap_or_default().to_string(),
             key,
@@ -52,6 +55,8 @@ pub(super) async fn status_of(calls: &Calls, id: &str) -> Option<SubscriptionSta
             attempts,
             consumer,
             due_ms,
+            held_back: record.held_back_records,
+            last_error,
         }
     };
     Some(SubscriptionStatus {

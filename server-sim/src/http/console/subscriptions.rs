@@ -124,7 +124,7 @@ pub(super) struct Detail {
     /// Whether the caller may seek and delete the subscription.
     can_change: bool,
     can_redrive: bool,
-    strict_order: bool,
+    has_key_order: bool,
     shared: bool,
     job_queue: bool,
     hold_records: bool,
@@ -222,7 +222,7 @@ pub(super) async fn show(
         missing,
         can_change,
         can_redrive,
-        strict_order: queue.strict_order,
+        has_key_order: queue.has_key_order(),
         shared: queue.shared,
         job_queue: queue.job_queue,
         hold_records: node.as_server().subscriptions.holds_records(&definition),

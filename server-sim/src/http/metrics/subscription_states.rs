@@ -4,6 +4,10 @@ use super::page::Page;
 use crate::node_state::context::NodeContext;
 use crate::subscription::WindowCounts;
 use std::fmt;
+use std::time::Duration;
+
+/// Shorter stalls are common, and each would be a new series.
+const MIN_STALL: Duration = Duration::from_secs(60);
 
 /// A name, a help text and the value.
 type Gauge = (&'static str, &'static str, fn(&WindowCounts) -> u64);
@@ -51,6 +55,21 @@ pub(super) fn write(node: &NodeContext, page: &mut Page<'_>) -> fmt::Result {
         });
         page.gauges(name, help, values)?;
     }
+    let stalls = running.iter().filter_map(|(stream, of, counts)| {
+        let (time, record) = counts.longest_stall.filter(|(time, _)| *time >= MIN_STALL)?;
+        Some((of, stream, record.to_string(), time.as_secs()))
+    });
+    let stalls: Vec<_> = stalls.collect();
+    page.gauges(
+        "hstream_subscription_stalled_key_seconds",
+        "The longest time for which a failed record has held back its key, from one minute on.",
+        stalls.iter().map(|(of, stream, record, seconds)| {
+            (
+                [("subscription", of.id.as_str()), ("stream", stream.as_str()), ("record", record.as_str())],
+                *seconds,
+            )
+        }),
+    )?;
     let dead_letters = subscriptions.stats().into_iter().filter_map(|(id, stats)| {
         let definition = subscriptions.get(&id).ok()?;
         let records = stats.dead_letters();

@@ -71,7 +71,8 @@ struct SubscriptionStatus {
     failing_records: u64,
 }
 
-/// Under strict order, the record that holds back the most others. Otherwise the oldest record read for delivery.
+/// The failed record that has held back its key longest, or else the record that holds back the most others, or else the
+/// oldest record read for delivery.
 #[derive(Debug, Serialize, ToSchema)]
 struct BlockingRecord {
     id: String,
@@ -88,6 +89,10 @@ struct BlockingRecord {
     due_time: Option<String>,
     /// Records of its key that wait for it.
     held_back_records: u64,
+    /// If it has failed and holds back others, the milliseconds since its first failure.
+    stalled_ms: Option<u64>,
+    /// The error of its last failed attempt, if the token may read the stream.
+    last_error: Option<String>,
 }
 
 /// Says why a subscription is stuck.
@@ -106,6 +111,8 @@ async fn subscription_status(
         consumer: record.consumer,
         due_time: record.due_ms.and_then(time),
         held_back_records: record.held_back_records,
+        stalled_ms: record.stalled_ms,
+        last_error: record.last_error,
     };
     Ok(Json(SubscriptionStatus {
         reasons: status.reasons,

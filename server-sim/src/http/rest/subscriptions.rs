@@ -17,6 +17,7 @@ use hstreamdb_proto::api::{
     Consumer, DeleteSubscriptionRequest, GetSubscriptionRequest, ListConsumersRequest,
     ListSubscriptionsRequest, ListSubscriptionsWithPrefixRequest, SpecialOffset, Subscription,
 };
+use hstreamdb_proto::management::Order;
 use hstreamdb_proto::management::{
     AlterSubscriptionRequest, ChosenSubscriptionSettings, GetStreamStorageRequest,
     GetSubscriptionPolicyRequest,
@@ -52,6 +53,23 @@ impl From<Begin> for SpecialOffset {
         match offset {
             Begin::Earliest => SpecialOffset::Earliest,
             Begin::Latest => SpecialOffset::Latest,
+        }
+    }
+}
+
+/// With `key`, a record waits until the earlier records of its key are settled, or ahead of it in the same fetch.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum RecordOrder {
+    Key,
+    None,
+}
+
+impl From<RecordOrder> for Order {
+    fn from(order: RecordOrder) -> Self {
+        match order {
+            RecordOrder::Key => Order::Key,
+            RecordOrder::None => Order::None,
         }
     }
 }
@@ -93,14 +111,16 @@ struct NewSubscription {
     #[serde(default, deserialize_with = "given")]
     #[schema(maximum = 86400000, value_type = u32, required = false)]
     backoff_max_ms: Option<u32>,
-    /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
+    /// The default is `key`, or `none` if the subscription is shared.
+    order: Option<RecordOrder>,
+    /// Sets `order` to `key`, also for upstream's consumers.
     strict_order: Option<bool>,
     /// Whether all consumers share every shard.
     shared: Option<bool>,
     /// Whether the stream keeps its records until the subscription has acknowledged them. A hold needs the right to
     /// manage the stream.
     hold_records: Option<bool>,
-    /// Succeed if the subscription exists, and leave it unchanged. Another stream, `strict_order` or `shared` is an
+    /// Succeed if the subscription exists, and leave it unchanged. Another stream, order or sharing is an
     /// error, and other given settings that differ are reported in `warning`.
     #[serde(default, deserialize_with = "given_flag")]
     #[schema(value_type = bool, required = false, default = true)]
@@ -126,6 +146,7 @@ struct SubscriptionInfo {
     dead_letter_stream: Option<String>,
     backoff_base_ms: u64,
     backoff_max_ms: u64,
+    order: RecordOrder,
     strict_order: bool,
     shared: bool,
     hold_records: bool,
@@ -158,6 +179,7 @@ impl SubscriptionInfo {
             dead_letter_stream: policy.dead_letter.as_ref().map(|stream| stream.name.clone()),
             backoff_base_ms: queue.backoff_base_ms,
             backoff_max_ms: queue.backoff_max_ms,
+            order: if queue.has_key_order() { RecordOrder::Key } else { RecordOrder::None },
             strict_order: queue.strict_order,
             shared: queue.shared,
             hold_records,
@@ -215,6 +237,7 @@ async fn create_subscription(
         dead_letter_stream: new.dead_letter_stream.clone(),
         backoff_base_ms: new.backoff_base_ms,
         backoff_max_ms: new.backoff_max_ms,
+        order: new.order.map(Order::from),
         strict_order: new.strict_order,
         shared: new.shared,
         hold_records: new.hold_records,
@@ -240,6 +263,7 @@ async fn create_subscription(
         (metadata::BACKOFF_MAX_MS, new.backoff_max_ms),
     ];
     let dead_letter = new.dead_letter_stream;
+    let order = chosen.order.and_then(Order::word);
     let created = calls
         .here(message, |mut client, mut request| async move {
             let keys = request.metadata_mut();
@@ -250,6 +274,9 @@ async fn create_subscription(
                 if let Some(number @ 1..) = number {
                     keys.insert(key, number.into());
                 }
+            }
+            if let Some(order) = order {
+                keys.insert(metadata::ORDER, MetadataValue::from_static(order));
             }
             if let Some(stream) = dead_letter {
                 keys.insert_bin(metadata::DEAD_LETTER_STREAM, MetadataValue::from_bytes(stream.as_bytes()));
@@ -339,9 +366,10 @@ struct SubscriptionChange {
     hold_records: Option<bool>,
     /// Whether a record that was running at two lost workers waits for the back-off.
     backoff_on_lost_worker: Option<bool>,
-    /// Whether all consumers share every shard. To share a subscription without strict order, also set `strict_order`.
+    /// Whether all consumers share every shard. To share a subscription, also set `order`.
     shared: Option<bool>,
-    /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
+    order: Option<RecordOrder>,
+    /// Sets `order` to `key`, also for upstream's consumers.
     strict_order: Option<bool>,
     /// Whether to end a pause: a `max_unacked_records` of 0 becomes the one from before the pause.
     resume: Option<bool>,
@@ -349,7 +377,7 @@ struct SubscriptionChange {
 
 /// Changes the settings of a subscription, also while consumers run.
 ///
-/// `shared` and `strict_order` change only while no consumer is attached. If one setting is invalid, none changes.
+/// The sharing and the order change only while no consumer is attached. If one setting is invalid, none changes.
 #[utoipa::path(patch, path = "/v1/subscriptions/{subscription}", tag = "Subscriptions",
     params(("subscription" = String, Path)), request_body = SubscriptionChange,
     responses((status = OK, body = SubscriptionInfo)))]
@@ -371,6 +399,7 @@ async fn alter_subscription(
         backoff_on_lost_worker: change.backoff_on_lost_worker,
         shared: change.shared,
         strict_order: change.strict_order,
+        order: change.order.map(Order::from).unwrap_or_default().into(),
         resume: change.resume.unwrap_or(false),
     };
     calls.manage(request).await?;

@@ -73,6 +73,7 @@ codes! {
         WatermarkAhead = "watermark_ahead",
         ConnectorFailed = "connector_failed",
         DeadLettersUnwritable = "dead_letters_unwritable",
+        KeyStalled = "key_stalled",
         ScheduleFull = "schedule_full",
         SubscriptionMemoryFull = "subscription_memory_full",
     }

@@ -9,7 +9,7 @@ use crate::node_state::access::Access;
 use crate::node_state::resources::Resources;
 use crate::subscription::{Definition, MeasuredLag, StatusRequest, SubscriptionLag};
 use futures::StreamExt as _;
-use hstreamdb_proto::management::{Finding, SubscriptionStatus};
+use hstreamdb_proto::management::{BlockingRecord, Finding, SubscriptionStatus};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// A status can read a MiB at a time.
 const MAX_CONCURRENT_STATUSES: usize = 16;
 const MAX_LAG_WITHOUT_CONSUMERS: Duration = Duration::from_secs(60);
+const MAX_STALL: Duration = Duration::from_secs(5 * 60);
 const MAX_LAG: Duration = Duration::from_secs(10 * 60);
 
 /// The reasons of a status that are findings, with their remedies.
@@ -43,7 +44,7 @@ const REASONS: [(&str, FindingCode, &str); 6] = [
     (
         "consumers_without_shard",
         ConsumersWithoutShard,
-        "stop the consumers, and run `hstream subscription alter` with --shared --strict-order",
+        "stop the consumers, and run `hstream subscription alter` with --shared --order key",
     ),
     ("expires_before_due", ExpiresBeforeDue, "raise the retention of its stream, or set hold_records"),
 ];
@@ -100,7 +101,7 @@ async fn of_subscription(
     if !needs_status(node, &definition, lag.as_ref()).await? {
         return Ok(found);
     }
-    let request = StatusRequest { may_read: false, is_owner_missing: false };
+    let request = StatusRequest { may_read: node.fetching_from(id).is_ok(), is_owner_missing: false };
     let status = node.as_server().subscriptions.status(id, request).await?;
     // No consumer would get a record.
     if status.dead_letter_problem.is_some()
@@ -111,6 +112,7 @@ async fn of_subscription(
     for (code, remedy) in causes(&status) {
         found.push(subject.finding(code, format!("{subject}: {}", status.summary), remedy));
     }
+    found.extend(status.blocking_record.as_ref().and_then(|record| of_stalled_key(&subject, id, record)));
     if status.failing_records > 0 {
         let verb = if status.failing_records == 1 { "keeps" } else { "keep" };
         let text = format!("{subject} has {} that {verb} failing", counted(status.failing_records, "record"));
@@ -134,6 +136,24 @@ async fn of_subscription(
     Ok(found)
 }
 
+fn of_stalled_key(subject: &Subject, subscription: &str, record: &BlockingRecord) -> Option<Finding> {
+    let stalled = record.stalled_ms.map(Duration::from_millis).filter(|time| *time >= MAX_STALL)?;
+    let id = record.record_id?;
+    // The debug format escapes control characters.
+    let key = record.key.as_ref().map_or("its key".to_owned(), |key| format!("key {key:?}"));
+    let error = record.last_error.as_ref().map(|error| format!("; its last error is {error:?}"));
+    let text = format!(
+        "{subject}: record {id} has held back {} of {key} for {}, with {}{}",
+        counted(record.held_back_records, "record"),
+        counted(stalled.as_secs() / 60, "minute"),
+        counted(record.attempts.into(), "attempt"),
+        error.unwrap_or_default()
+    );
+    let remedy =
+        Remedy::command("correct the cause, or skip the record", format!("queue cancel {subscription} {id}"));
+    Some(Finding { records: Some(record.held_back_records), ..subject.finding(KeyStalled, text, remedy) })
+}
+
 /// A status takes several requests to the store, which most idle subscriptions do not need.
 async fn needs_status(
     node: &Access,
@@ -145,7 +165,10 @@ async fn needs_status(
     let is_busy =
         lag.map_or(definition.max_unacked > 0, |MeasuredLag { value, scheduled_records, .. }| {
             *scheduled_records > 0
-                || (value.lag.records > 0 && (value.consumers > 0 || dead_letters.is_some()))
+                || (value.lag.records > 0
+                    && (value.consumers > 0
+                        || dead_letters.is_some()
+                        || subscriptions.has_stalled_key(&definition.id)))
         });
     match dead_letters.map(|chosen| streams.by_name(&chosen.name)) {
         None => Ok(is_busy),

@@ -50,7 +50,8 @@ impl Session {
 
     fn call_all(&mut self, order: Order, concurrency: usize) -> Vec<Taken> {
         let run = RunSignals::new("sub", CallLimits::default(), CancelToken::new(), None);
-        let demand = HandlerDemand { is_single: false, order, concurrency, limits: BatchLimits::default() };
+        self.set_unordered(order == Order::None);
+        let demand = HandlerDemand { is_single: false, concurrency, limits: BatchLimits::default() };
         self.take_all(|deliveries, now| deliveries.take(demand, &CallSignal::new(&run), now))
     }
 

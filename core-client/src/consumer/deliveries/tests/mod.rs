@@ -47,6 +47,11 @@ struct Session {
 }
 
 impl Session {
+    fn set_unordered(&mut self, is_unordered: bool) {
+        self.terms.is_unordered = is_unordered;
+        self.deliveries.terms.iter_mut().for_each(|terms| terms.is_unordered = is_unordered);
+    }
+
     fn new(has_strict_order: bool) -> Self {
         let terms = SessionTerms {
             kind: SessionKind::Leased(LEASE),
@@ -111,7 +116,9 @@ impl Session {
             CancelToken::new(),
             None,
         );
-        let demand = HandlerDemand { is_single: true, order, concurrency: 8, limits: Default::default() };
+        self.set_unordered(order == Order::None);
+        let concurrency = if order == Order::Shard { 1 } else { 8 };
+        let demand = HandlerDemand { is_single: true, concurrency, limits: Default::default() };
         let mut running = Vec::new();
         while running.len() < max {
             let signal = CallSignal::new(&run);

@@ -218,6 +218,10 @@ impl LiveSubscription {
         stored: Option<StoredBatch>,
     ) -> Result<Cut, StoreError> {
         let incarnation = self.incarnation();
+        if let Some(stored) = stored.as_ref().filter(|stored| open.iter().eq([&(0..stored.records)])) {
+            self.batch_cache.forget(shard, lsn);
+            return Ok(Cut::whole(shard, stored).logged(&self.definition.id, shard, lsn));
+        }
         let kept = match self.batch_cache.select(incarnation, shard, lsn, &open) {
             // It may have been trimmed since.
             Some(kept) if self.log.trim_point(shard)? <= lsn => Some(kept),
@@ -268,16 +272,7 @@ impl LiveSubscription {
                 .await
                 .map_err(|error| StoreError::Io(error.to_string()))?,
         };
-        if let Cut::Never(reason) = &cut {
-            tracing::error!(
-                subscription = self.definition.id,
-                shard,
-                lsn,
-                reason,
-                "a batch cannot be delivered; it counts as acknowledged"
-            );
-        }
-        Ok(cut)
+        Ok(cut.logged(&self.definition.id, shard, lsn))
     }
 
     /// Sends new records from a batch that does not fit in the window whole.
@@ -456,6 +451,19 @@ enum Cut {
 impl Cut {
     fn whole(shard: ShardId, batch: &StoredBatch) -> Self {
         delivery::whole(shard, batch).map_or_else(Cut::Never, |outgoing| Cut::Whole(outgoing, batch.records))
+    }
+
+    fn logged(self, subscription: &str, shard: ShardId, lsn: Lsn) -> Self {
+        if let Cut::Never(reason) = &self {
+            tracing::error!(
+                subscription,
+                shard,
+                lsn,
+                reason,
+                "a batch cannot be delivered; it counts as acknowledged"
+            );
+        }
+        self
     }
 }
 

@@ -1,6 +1,7 @@
 //! A consumer's `StreamingFetch` call, which receives acknowledgements and sends batches.
 
 use super::ConsumerId;
+use super::key_order::KeyRule;
 use super::live::LiveSubscription;
 use super::outbox::{End, Outbox};
 use super::state::Sender;
@@ -9,6 +10,7 @@ use futures::{Stream, StreamExt as _};
 use hstream_store::background;
 use hstreamdb_proto::api::{RecordId, StreamingFetchRequest, StreamingFetchResponse};
 use hstreamdb_proto::leases::{self, LeaseDirective};
+use hstreamdb_proto::management::Order;
 use hstreamdb_proto::{directives, id_runs, merged};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -39,8 +41,23 @@ pub struct Caller {
     pub short_ids: bool,
     /// The version of its delivery reports, or 0 if it sends none. Reports require `short_ids`.
     pub reports: u32,
+    /// Whether it keeps the order of the keys among the records that it has. With `false`, it asks for no order.
+    pub keeps_key_order: Option<bool>,
     /// The budget that its outgoing messages are charged to.
     pub memory: Option<Arc<Budget>>,
+}
+
+/// The terms of a consumer's lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct GrantedLease {
+    /// The time for which it lasts after each renewal.
+    pub duration: Duration,
+    /// Whether this node has everything that the consumer's earlier calls had reported.
+    pub is_continued: bool,
+    /// Whether this node has waited for the consumer, which may therefore repeat what a crash has lost.
+    pub is_awaited: bool,
+    /// Whether the consumer gets several records of a key, and must keep their order.
+    pub keeps_key_order: bool,
 }
 
 /// Time allowed for reading a departed consumer's last requests, which may still be waiting for memory.
@@ -56,8 +73,7 @@ pub struct Fetch {
     over: bool,
     /// Whether the consumer supports run-length encoded record ids.
     short_ids: bool,
-    /// The duration of its lease, and whether it continues the consumer's earlier calls.
-    pub(super) lease: Option<(Duration, bool)>,
+    pub(super) lease: Option<GrantedLease>,
     /// Notifies the request reader on drop.
     _gone: DropGuard,
 }
@@ -100,9 +116,14 @@ impl Fetch {
         self.live.state().queue_settings().backoff_base_ms
     }
 
-    /// Returns whether the subscription has strict order.
+    /// Returns the subscription's order.
+    pub fn order(&self) -> Order {
+        self.live.state().queue_settings().order()
+    }
+
+    /// Returns whether the consumer gets one record of a key at a time.
     pub fn has_strict_order(&self) -> bool {
-        self.live.state().queue_settings().strict_order
+        self.live.state().key_rule(self.id) == Some(KeyRule::Single)
     }
 
     /// Returns whether the consumers share every shard.
@@ -115,9 +136,8 @@ impl Fetch {
         self.live.state().queue_settings().job_queue
     }
 
-    /// Returns the duration of the consumer's lease, and whether this node has everything that the consumer's earlier
-    /// calls had reported.
-    pub fn lease(&self) -> Option<(Duration, bool)> {
+    /// Returns the consumer's lease, if it has one.
+    pub fn lease(&self) -> Option<GrantedLease> {
         self.lease
     }
 }

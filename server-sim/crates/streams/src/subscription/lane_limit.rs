@@ -12,8 +12,6 @@ pub(super) struct LaneLimit {
     pub(super) records: u64,
     /// Whether batches are split to fit. Otherwise the last one may exceed the limit.
     pub(super) splits_batches: bool,
-    /// The consumers that have yet to return their records. Later ones would overtake those, so the shard waits.
-    pub(super) returning: Vec<ConsumerId>,
     /// A shard that has reached the limit sends again at half of it, so that its reads stay large.
     pub(super) is_refilling: bool,
 }

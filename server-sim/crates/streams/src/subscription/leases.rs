@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 /// Maximum number of stored leases, at up to 120 bytes each.
 const MAX_STORED: usize = 5000;
-/// Without strict order, the owner after a crash waits at most this long for a consumer.
+/// Without an order by key, the owner after a crash waits at most this long for a consumer.
 const MAX_UNORDERED_WAIT: Duration = Duration::from_secs(5);
 
 /// The lease of one consumer instance.
@@ -31,6 +31,10 @@ pub(super) struct Lease {
     pub(super) applied: u64,
     /// Whether this node has everything that the consumer's earlier calls had reported.
     pub(super) is_continued: bool,
+    /// Whether the previous owner has crashed, and this node has delivered nothing while it waited for the consumer.
+    pub(super) is_awaited: bool,
+    /// Whether the order of keys depends on the consumer.
+    pub(super) keeps_key_order: bool,
     /// Whether the next owner would know of the lease.
     pub(super) is_stored: bool,
     /// Whether the consumer has had calls that were long enough to be reported.
@@ -79,6 +83,10 @@ pub(super) struct Leases {
     has_changed: bool,
     /// Whether the previous owner has ended without storing which records its consumers had.
     follows_crash: bool,
+    /// Whether a lease has expired since a record was last sent.
+    has_expired: bool,
+    /// Whether the last write has failed.
+    pub(super) is_unwritable: bool,
 }
 
 impl Leases {
@@ -86,6 +94,7 @@ impl Leases {
     pub(super) fn restore(
         stored: StoredLeases,
         incarnation: u64,
+        keeps_key_order: bool,
         mut next_id: impl FnMut() -> ConsumerId,
         now: Instant,
     ) -> Self {
@@ -103,6 +112,8 @@ impl Leases {
                     heard_at: now,
                     applied,
                     is_continued,
+                    is_awaited: false,
+                    keeps_key_order,
                     is_stored: false,
                     has_long_calls: true,
                     redelivers: false,
@@ -165,13 +176,22 @@ impl Leases {
     }
 
     /// Grants a lease to a call. It replaces the lease of the instance's last call.
-    pub(super) fn grant(&mut self, id: ConsumerId, instance: String, duration: Duration, now: Instant) {
+    pub(super) fn grant(
+        &mut self,
+        id: ConsumerId,
+        instance: String,
+        duration: Duration,
+        keeps_key_order: bool,
+        now: Instant,
+    ) {
         let mut lease = Lease {
             instance,
             duration,
             heard_at: now,
             applied: 0,
             is_continued: false,
+            is_awaited: false,
+            keeps_key_order,
             is_stored: false,
             has_long_calls: false,
             redelivers: false,
@@ -183,6 +203,7 @@ impl Leases {
             lease.is_stopping = self.get(earlier).is_some_and(|earlier| earlier.is_stopping);
             if self.former.contains(&earlier) {
                 self.former.insert(id);
+                lease.is_awaited = true;
             }
             if let Some(Lease { applied, is_continued: true, .. }) = self.remove(earlier) {
                 (lease.applied, lease.is_continued) = (applied, true);
@@ -221,6 +242,7 @@ impl Leases {
             self.has_changed |= self.ends.remove(&(lease.heard_at + lease.duration, id));
         }
         self.former.remove(&id);
+        self.has_expired = true;
     }
 
     pub(super) fn remove(&mut self, id: ConsumerId) -> Option<Lease> {
@@ -228,6 +250,19 @@ impl Leases {
         let lease = self.by_consumer.remove(&id)?;
         self.by_instance.remove(&lease.instance);
         Some(lease)
+    }
+
+    /// Makes the unreported outcomes of the expired leases void, if an order depends on them. Call this when a record is
+    /// sent.
+    pub(super) fn supersede_expired(&mut self) {
+        if !std::mem::take(&mut self.has_expired) {
+            return;
+        }
+        for id in self.expired() {
+            if let Some(lease) = self.by_consumer.get_mut(&id).filter(|lease| lease.keeps_key_order) {
+                lease.is_continued = false;
+            }
+        }
     }
 
     /// Returns the consumers whose leases have expired.
@@ -238,8 +273,8 @@ impl Leases {
         self.by_consumer.keys().copied().filter(|id| !self.is_running(*id)).collect()
     }
 
-    /// Returns the value to store. `complete` is the incarnation if its delivery has ended. Until then, only
-    /// `is_strict` needs all leases, and `keeps_calls` those of the consumers with long calls.
+    /// Returns the value to store. `complete` is the incarnation if its delivery has ended. Until then, only an
+    /// order needs all leases, and `keeps_calls` those of the consumers with long calls.
     pub(super) fn unsaved(
         &mut self,
         is_strict: bool,
@@ -250,10 +285,11 @@ impl Leases {
             return None;
         }
         let mut next = StoredLeases::default();
-        let needs_all = is_strict || complete.is_some();
+        let is_needed = |lease: &Lease| is_strict || lease.keeps_key_order || complete.is_some();
         let running = self.ends.iter().filter_map(|(_, id)| self.get(*id));
-        for lease in running.filter(|lease| needs_all || (keeps_calls && lease.has_long_calls)) {
-            let duration = if needs_all { lease.duration } else { lease.duration.min(MAX_UNORDERED_WAIT) };
+        for lease in running.filter(|lease| is_needed(lease) || (keeps_calls && lease.has_long_calls)) {
+            let duration =
+                if is_needed(lease) { lease.duration } else { lease.duration.min(MAX_UNORDERED_WAIT) };
             // No consumer resumes an empty instance, so the next owner waits for the whole of such a lease.
             let is_named = next.leases.len() < MAX_STORED && (lease.is_continued || complete.is_none());
             let instance = if is_named { lease.instance.clone() } else { String::new() };
@@ -277,5 +313,6 @@ impl Leases {
             lease.is_stored = entry.is_some_and(|(ms, _)| u128::from(*ms) >= lease.duration.as_millis());
         }
         self.stored = Some(stored);
+        self.is_unwritable = false;
     }
 }

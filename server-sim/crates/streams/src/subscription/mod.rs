@@ -96,7 +96,7 @@ mod window_memory;
 
 pub use create::NewSubscription;
 pub use definition::Definition;
-pub use fetch::{Caller, Fetch};
+pub use fetch::{Caller, Fetch, GrantedLease};
 pub use lag::{MeasuredLag, ShardLag, SubscriptionLag};
 pub use policy::{DeadLetter, Policy, PolicyChange};
 pub use queue_settings::{AllQueueSettings, QueueSettings};

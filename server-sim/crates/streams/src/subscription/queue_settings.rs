@@ -6,6 +6,7 @@ use crate::error::{Class, Result, ServerError};
 use bytes::Bytes;
 use hstream_store::MetaStore;
 use hstreamdb_proto::directives::MAX_DELAY_MS;
+use hstreamdb_proto::management::Order;
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -14,7 +15,7 @@ use tonic::Code;
 /// The longest back-off of a subscription that sets only the base.
 const DEFAULT_BACKOFF_MAX_MS: u64 = 600_000;
 
-/// The back-off and ordering settings of a subscription. The default matches the upstream server.
+/// The back-off and ordering settings of a subscription. With the default, upstream's consumers see no difference from its server.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]
@@ -24,8 +25,12 @@ pub struct QueueSettings {
     pub backoff_base_ms: u64,
     /// The longest wait in milliseconds. 0 means ten minutes, or the base if that is longer.
     pub backoff_max_ms: u64,
-    /// Whether a record waits until all earlier records of its key are acknowledged or dead-lettered.
+    /// Whether the order by key also applies if the subscription is shared, and to upstream's consumers.
     pub strict_order: bool,
+    /// Whether a subscription that is not shared has no order by key. A node of 1.0 drops the field when it changes the
+    /// back-off, which turns the order on.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unordered: bool,
     /// Whether all consumers share every shard.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
@@ -42,6 +47,41 @@ pub struct QueueSettings {
 }
 
 impl QueueSettings {
+    /// Returns whether a record waits for the earlier ones of its key.
+    pub fn has_key_order(&self) -> bool {
+        self.strict_order || !(self.shared || self.unordered)
+    }
+
+    /// Returns the setting `order`.
+    pub fn order(&self) -> Order {
+        if self.has_key_order() { Order::Key } else { Order::None }
+    }
+
+    /// Returns whether a consumer may get several records of a key, and must keep their order.
+    pub(super) fn orders_in_consumers(&self) -> bool {
+        self.has_key_order() && !self.shared
+    }
+
+    /// Applies the settings `strict_order` and `order`, as far as they are given. Set `shared` first.
+    ///
+    /// # Errors
+    /// [`Class::InvalidRequest`] if they contradict each other.
+    pub fn set_order(&mut self, strict_order: Option<bool>, order: Option<Order>) -> Result<()> {
+        let implied = match order {
+            Some(Order::Key) if self.shared => Some(true),
+            Some(Order::None) => Some(false),
+            _ => None,
+        };
+        if strict_order.zip(implied).is_some_and(|(given, implied)| given != implied) {
+            let text = "strict_order contradicts order; give only one of them";
+            return Err(ServerError::new(Class::InvalidRequest, text));
+        }
+        self.strict_order = strict_order.or(implied).unwrap_or(self.strict_order);
+        let is_unordered = order.map_or(self.unordered, |order| order == Order::None);
+        self.unordered = is_unordered && !self.shared && !self.strict_order;
+        Ok(())
+    }
+
     /// Returns the wait after `attempts` failed attempts. `jitter` from 0 to 1 lengthens it by up to a quarter, or near
     /// the maximum shortens it by up to a fifth. It stays between the base and the maximum.
     pub(super) fn backoff(&self, attempts: u32, jitter: f64) -> Duration {

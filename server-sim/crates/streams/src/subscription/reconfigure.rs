@@ -10,6 +10,7 @@ use super::serving::Claiming;
 use crate::auth::{Principal, Right};
 use crate::error::{Class, Result, ServerError};
 use crate::stream::Streams;
+use hstreamdb_proto::management::Order;
 use std::sync::Arc;
 use tonic::Code;
 
@@ -35,8 +36,10 @@ pub struct SettingsChange {
     pub backoff_on_lost_worker: Option<bool>,
     /// Whether several consumers share each shard.
     pub shared: Option<bool>,
-    /// Whether a record waits for the earlier ones of its key.
+    /// See [`QueueSettings::strict_order`].
     pub strict_order: Option<bool>,
+    /// Whether a record waits for the earlier ones of its key.
+    pub order: Option<Order>,
 }
 
 impl SettingsChange {
@@ -49,7 +52,8 @@ impl SettingsChange {
     }
 
     fn changes_order(&self, old: QueueSettings) -> bool {
-        self.shared == Some(!old.shared) || self.strict_order == Some(!old.strict_order)
+        let changes_key_order = self.order.is_some_and(|order| order != old.order());
+        self.shared == Some(!old.shared) || self.strict_order == Some(!old.strict_order) || changes_key_order
     }
 
     /// Checks the caller's right to write to the old and the new dead-letter stream, if the change affects them.
@@ -93,22 +97,25 @@ impl SettingsChange {
 
     fn applied_to_queue(&self, old: QueueSettings) -> Result<QueueSettings> {
         let max_ms = self.backoff_max_ms.or(self.backoff_base_ms.filter(|ms| *ms == 0));
-        let queue = QueueSettings {
+        let mut queue = QueueSettings {
             backoff_base_ms: self.backoff_base_ms.unwrap_or(old.backoff_base_ms),
             backoff_max_ms: max_ms.unwrap_or(old.backoff_max_ms),
             backoff_on_lost_worker: self.backoff_on_lost_worker.unwrap_or(old.backoff_on_lost_worker),
             shared: self.shared.unwrap_or(old.shared),
-            strict_order: self.strict_order.unwrap_or(old.strict_order),
             ..old
         };
+        queue.set_order(self.strict_order, self.order)?;
         if old.job_queue && self.changes_order(old) {
             let text =
                 "a job queue is always shared, and keeps its order; for another order, create another queue";
             return Err(ServerError::plain(Code::FailedPrecondition, text));
         }
-        if queue.shared && !old.shared && !queue.strict_order && self.strict_order.is_none() {
-            let text = "shared alone would end the order of records; also set strict_order, to true for order \
-                        per key or to false for none";
+        if old.has_key_order()
+            && !queue.has_key_order()
+            && self.strict_order.is_none()
+            && self.order.is_none()
+        {
+            let text = "shared alone would end the order of records; also set order, to key or to none";
             return Err(ServerError::new(Class::InvalidRequest, text));
         }
         queue.check().map(|()| queue)
@@ -168,7 +175,7 @@ impl Subscriptions {
         change: SettingsChange,
     ) -> Result<(Definition, QueueSettings)> {
         let (entry, claim) = self.to_change(id).await?;
-        if change.shared.or(change.strict_order).is_some() {
+        if change.shared.or(change.strict_order).is_some() || change.order.is_some() {
             let old = entry.definition();
             change.applied_to_definition(&old, &self.streams)?;
             // Only a running subscription knows when the leases of its previous owner's consumers have ended.
@@ -229,7 +236,7 @@ async fn unload(entry: &Entry) -> Result<()> {
     let id = &live.definition.id;
     let refusal = |state: &str, remedy: &str| {
         let text = format!(
-            "subscription {id} {state}, so nothing was changed; to change shared or strict_order, {remedy}"
+            "subscription {id} {state}, so nothing was changed; to change its sharing or its order, {remedy}"
         );
         Err(ServerError::plain(Code::FailedPrecondition, text))
     };

@@ -15,7 +15,7 @@ use hstreamdb_proto::directives::Directive;
 use hstreamdb_proto::leases::CRASHING_LOSSES;
 use tokio::time::Instant;
 
-/// With a delivery limit, records that failed together are split into this many groups for redelivery.
+/// Records that failed together are split into this many groups for redelivery.
 const REDELIVERY_GROUPS: u32 = 8;
 /// The message number of records that are in no outbox.
 pub(super) const NO_MESSAGE: u64 = u64::MAX;
@@ -126,6 +126,10 @@ pub(super) struct RecordState {
     is_abandoned: bool,
     /// The application is processing no other record.
     is_alone: bool,
+    /// Their attempt has failed, and they stay with their holder until its call ends or the ack timeout.
+    pub(super) is_left: bool,
+    /// Their acknowledgement waits for earlier records of their keys.
+    pub(super) is_acknowledged: bool,
 }
 
 impl RecordState {
@@ -147,6 +151,8 @@ impl RecordState {
             lost_workers: 0,
             is_abandoned: false,
             is_alone: false,
+            is_left: false,
+            is_acknowledged: false,
         }
     }
 
@@ -157,7 +163,35 @@ impl RecordState {
     fn unheld(self, stage: Stage, deadline: Option<Instant>) -> Self {
         let holder = ConsumerId::NONE;
         let message = NO_MESSAGE;
-        RecordState { stage, holder, message, deadline, is_abandoned: false, is_alone: false, ..self }
+        RecordState {
+            stage,
+            holder,
+            message,
+            deadline,
+            is_abandoned: false,
+            is_alone: false,
+            is_left: false,
+            is_acknowledged: false,
+            ..self
+        }
+    }
+
+    /// Takes due records out of the retries, which are not sent in record order.
+    pub(super) fn in_record_order(self) -> Self {
+        RecordState { is_retry: false, ..self }
+    }
+
+    pub(super) fn left(self) -> Self {
+        RecordState { is_left: true, ..self }
+    }
+
+    pub(super) fn acknowledged(self) -> Self {
+        RecordState { is_acknowledged: true, ..self }
+    }
+
+    /// Whether the records have failed or were postponed, so that their keys make no progress.
+    pub(super) fn has_stalled(self) -> bool {
+        self.is_left || self.is_retry || self.has_history()
     }
 
     /// Makes the records due, without a change to their attempts.
@@ -328,11 +362,11 @@ impl RecordState {
 
     /// Splits `records` that failed together into groups, so that a bad record ends up alone. They stay together if
     /// their next consumer has `excused` all their failures.
-    pub(super) fn divided(self, records: u32, max_deliveries: u32, excused: u64) -> Self {
+    pub(super) fn divided(self, records: u32, excused: u64) -> Self {
         if (1..=excused).contains(&u64::from(self.attempts)) {
             return RecordState { portion: u32::MAX, has_failed: false, ..self };
         }
-        if max_deliveries == 0 || !self.has_failed {
+        if !self.has_failed {
             return self;
         }
         let portion = self.portion.min(records).div_ceil(REDELIVERY_GROUPS);
@@ -341,11 +375,8 @@ impl RecordState {
 
     /// Returns the most records to send to a reporting consumer in one message.
     pub(super) fn portion(self, max_deliveries: u32) -> u32 {
-        match max_deliveries {
-            0 => u32::MAX,
-            _ if (self.attempts > 0 || self.is_suspect) && self.is_next_last(max_deliveries) => 1,
-            _ => self.portion,
-        }
+        let is_last = max_deliveries > 0 && self.is_next_last(max_deliveries);
+        if is_last && (self.attempts > 0 || self.is_suspect) { 1 } else { self.portion }
     }
 
     /// Returns the directive to send to a reporting consumer with the next delivery.

@@ -178,6 +178,8 @@ impl LiveSubscription {
             };
             if let Err(error) = flushed {
                 tracing::warn!(subscription = self.definition.id, %error, "checkpoint not written, trying again");
+                self.state().note_failed_save();
+                self.wake.notify_one();
                 tokio::select! {
                     () = self.stop.cancelled() => return,
                     () = tokio::time::sleep(CHECKPOINT_RETRY_DELAY) => self.dirty.notify_one(),

@@ -1,6 +1,6 @@
 //! Attaches consumers to a subscription that this node owns.
 
-use super::fetch::{Caller, Fetch};
+use super::fetch::{Caller, Fetch, GrantedLease};
 use super::live::LiveSubscription;
 use super::state::{ConsumerSettings, Sender};
 use crate::error::{Class, Result, ServerError};
@@ -96,12 +96,14 @@ impl Serving {
             record_limit,
             short_ids,
             reports,
+            keeps_key_order,
             memory,
         } = caller;
         check_incarnation(&live, first, incarnation)?;
         let lease = lease.filter(|_| instance.as_ref().is_some_and(|id| !id.is_empty()));
         let kind = SessionKind::new(reports, lease);
-        let mut sender = Sender { is_informed: incarnation.is_some(), with_lease: None };
+        let mut sender =
+            Sender { is_informed: incarnation.is_some(), with_lease: None, follows_fetch: false };
         // A reconnecting client may start with pending acknowledgements. Apply them before delivering, which with a
         // lease begins only later.
         if !kind.resumes() {
@@ -117,9 +119,18 @@ impl Serving {
             credit,
             record_limit,
             kind,
+            keeps_key_order,
             memory,
         })?;
-        let lease = kind.lease().map(|duration| (duration, live.state().is_continued(consumer)));
+        let lease = kind.lease().map(|duration| {
+            let state = live.state();
+            GrantedLease {
+                duration,
+                is_continued: state.is_continued(consumer),
+                is_awaited: state.is_awaited(consumer),
+                keeps_key_order: state.keeps_key_order(consumer),
+            }
+        });
         if kind.resumes() {
             sender.with_lease = Some(consumer);
             live.ack(&first.ack_ids, sender);
@@ -137,7 +148,10 @@ impl Serving {
     pub async fn acknowledge(self, first: &StreamingFetchRequest, incarnation: Option<u64>) -> Result<()> {
         let live = self.0;
         check_incarnation(&live, first, incarnation)?;
-        live.ack(&first.ack_ids, Sender { is_informed: incarnation.is_some(), with_lease: None });
+        live.ack(
+            &first.ack_ids,
+            Sender { is_informed: incarnation.is_some(), with_lease: None, follows_fetch: true },
+        );
         live.flush().await
     }
 }

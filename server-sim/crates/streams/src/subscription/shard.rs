@@ -43,8 +43,14 @@ pub(super) struct Shard {
     /// Read, but not delivered yet.
     ahead: VecDeque<StoredBatch>,
     ahead_bytes: usize,
-    /// After a reassignment, new records wait until this time for the previous owner's acknowledgements.
-    pub(super) yields_until: Option<Instant>,
+    /// The consumers that were asked to return their unstarted records. Later ones would overtake those.
+    pub(super) returning: Vec<ConsumerId>,
+    /// The consumer that was last sent a record.
+    pub(super) last_receiver: Option<ConsumerId>,
+    /// The keys are tracked until the records before this one are settled.
+    pub(super) tracked_until: Part,
+    /// The last batch whose records another consumer or the server may have settled.
+    inherited_up_to: Lsn,
     /// After a failure, the shard is skipped until this time.
     pub(super) retry_at: Option<Instant>,
     pub(super) lane_limit: Option<LaneLimit>,
@@ -69,7 +75,7 @@ pub(super) struct Shard {
     /// The checkpoint that the window had then.
     pub(super) saved_committed: Lsn,
     pub(super) saved_list: StoredList,
-    /// Under strict order, the last batch that has overtaken a released record.
+    /// With an order by key, the last batch that has overtaken a released record.
     pub(super) reordered_up_to: Lsn,
     /// The parts, bytes, delayed and scheduled records of the window that the subscription has accounted for.
     pub(super) accounted: (usize, usize, u64, usize),
@@ -88,7 +94,10 @@ impl Shard {
             rest_due_ms: Vec::new(),
             ahead: VecDeque::new(),
             ahead_bytes: 0,
-            yields_until: None,
+            returning: Vec::new(),
+            last_receiver: None,
+            tracked_until: Part::default(),
+            inherited_up_to: 0,
             retry_at: None,
             lane_limit: None,
             retry_sweep: Range::default(),
@@ -175,8 +184,7 @@ impl Shard {
     /// Returns when the shard next needs attention if no new data arrives.
     pub(super) fn timer(&self, due_clock: WallClock) -> Option<Instant> {
         let due = self.window.schedule.next_due_ms().map(|due_ms| due_clock.end_of(due_ms));
-        self.retry_at
-            .or_else(|| self.window.next_deadline().into_iter().chain(self.yields_until).chain(due).min())
+        self.retry_at.or_else(|| self.window.next_deadline().into_iter().chain(due).min())
     }
 
     /// Returns the first record that has not entered the window. It may not exist yet.
@@ -184,6 +192,26 @@ impl Shard {
         let after_position = Part::start_of(self.window.position().saturating_add(1));
         let in_batch = self.rest.as_ref().map(|rest| Part { lsn: rest.lsn, first: rest.indexes.start });
         in_batch.or(self.resumes_at).map_or(after_position, |in_batch| in_batch.max(after_position))
+    }
+
+    /// Lets the next call of a consumer take the place of its earlier one.
+    pub(super) fn pass_on(&mut self, earlier: ConsumerId, id: ConsumerId) {
+        for receiver in [&mut self.window.receiver, &mut self.last_receiver] {
+            if *receiver == Some(earlier) {
+                *receiver = Some(id);
+            }
+        }
+    }
+
+    /// Notes that the next receiver has not settled the records so far itself.
+    pub(super) fn note_inherited_records(&mut self) {
+        self.inherited_up_to = self.first_new().last_batch_before();
+    }
+
+    /// Returns whether a crash could reopen a record whose outcome the receiver does not know.
+    pub(super) fn has_unsaved_incident(&self) -> bool {
+        self.window.key_order().is_some()
+            || self.persisted.unwrap_or(self.started_after) < self.inherited_up_to
     }
 
     /// Returns the checkpoint if it is ahead of the durable one.

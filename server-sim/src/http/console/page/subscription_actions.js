@@ -88,7 +88,7 @@ export function shareSubscription({ id }) {
     ],
     verb: 'Share',
     async submit() {
-      await call('PATCH', `subscriptions/${encodeURIComponent(id)}`, { shared: true, strict_order: true })
+      await call('PATCH', `subscriptions/${encodeURIComponent(id)}`, { shared: true, order: 'key' })
       return ['Shared the subscription ', stored(id), '.']
     },
   })

@@ -156,12 +156,13 @@ function states(status, hasDeadLetters) {
  * @param {SubscriptionBlocker} record
  * @param {string} title
  */
-function blocking({ id, key, state, attempts, consumer, due_ms: due }, title) {
+function blocking({ id, key, state, attempts, consumer, due_ms: due, last_error: error }, title) {
   /** @type {[string, import('./content.js').Content][]} */
   const known = [['Record', element('code', {}, id)]]
   if (key !== null) known.push(['Key', key === '' ? 'none' : stored(key)])
   known.push(['State', state], ['Attempts', count(attempts)])
   if (consumer !== null) known.push(['Consumer', stored(consumer)])
+  if (error !== null) known.push(['Last error', stored(error)])
   if (due !== null) known.push([state === 'delayed' ? 'Due' : 'Times out', moment(due)])
   return element('section', {}, element('h2', {}, title), facts(known))
 }
@@ -212,13 +213,13 @@ function detail(container, seen, history) {
         'Max deliveries',
         [limit, seen.dead_letter_stream === null ? null : [moves, streamLink(seen.dead_letter_stream)]],
       ],
-      ['Delivery', `${seen.job_queue ? 'job queue' : sharing}${seen.strict_order ? ', strict order' : ''}`],
+      ['Delivery', `${seen.job_queue ? 'job queue' : sharing}${seen.has_key_order ? ', in order per key' : ''}`],
       ['Holds records', seen.hold_records ? 'until they are acknowledged' : 'no'],
       ['Created', moment(seen.created_ms)],
       ['Jobs', element('a', { href: link(['queues', seen.id]) }, 'List by state')],
     ]),
     status?.crashing ? blocking(status.crashing, 'Record that loses workers') : null,
-    status?.blocking ? blocking(status.blocking, seen.strict_order ? 'Blocking record' : 'Oldest open record') : null,
+    status?.blocking ? blocking(status.blocking, status.blocking.held_back > 0 ? 'Blocking record' : 'Oldest open record') : null,
     slot(history),
     element('h2', {}, 'Consumers'),
     seen.shared || !seen.can_change

@@ -77,19 +77,18 @@ impl AckWindow {
     }
 
     /// Adds a record from the schedule, ahead of the new record `before`.
-    pub(in crate::subscription) fn join(&mut self, scheduled: ScheduledRecord, before: Part, uses_key: bool) {
+    pub(in crate::subscription) fn join(&mut self, scheduled: ScheduledRecord, before: Part) {
         let ScheduledRecord { rank: Rank { due_ms, record }, key } = scheduled;
         // An interrupted write of a snapshot can leave a record in both.
         if self.slots.contains_key(&record) {
             return;
         }
         self.set_place(record, Joined { due_ms, before, key });
-        let stage = if !uses_key || self.enqueue(record, key) { Stage::Waiting } else { Stage::Blocked };
+        let stage = if self.enqueue(record, key) { Stage::Waiting } else { Stage::Blocked };
         let state = RecordState::new(stage, 0, None).with_schedule(true);
         let end = record.first + 1;
         self.count(record.lsn, state, 1, true);
         self.put(record, Slot { end, before: record.lsn.saturating_sub(1), state });
-        self.block_occupied(record.lsn, record.first..end);
     }
 
     /// Returns the records of [`Queue::Joined`] that precede all of [`Queue::Others`].
@@ -110,23 +109,14 @@ impl AckWindow {
         self.parts_from(Part::start_of(first)).filter(|(.., state)| !state.was_scheduled).map(|(lsn, ..)| lsn)
     }
 
-    /// While the queues of the keys are rebuilt, adds the selected scheduled records that precede `next`, or all the
-    /// rest.
-    pub(in crate::subscription) fn enqueue_joined(
-        &mut self,
-        next: Option<Part>,
-        selects: impl Fn(RecordState) -> bool,
-    ) {
+    /// While the queues of the keys are built, adds the scheduled records that precede `next`, or all the rest.
+    pub(in crate::subscription) fn enqueue_joined(&mut self, next: Option<Part>) {
         while let Some(&rank) =
             self.joined.ranks.range((Bound::Excluded(self.joined.last_keyed), Bound::Unbounded)).next()
             && let Some(Joined { key, .. }) = self.joined.ahead_of(rank.record, next)
         {
             self.joined.last_keyed = rank;
-            if self.part_at(rank.record).is_some_and(|(.., state)| selects(state))
-                && self.enqueue(rank.record, key)
-            {
-                self.unblock(rank.record);
-            }
+            self.enqueue_existing(rank.record, Some(key));
         }
     }
 

@@ -4,22 +4,21 @@
 //! costs one entry. All changes go through [`AckWindow::change`], which keeps the indexes and counters in step.
 
 mod joined;
+mod key_gates;
 mod last_errors;
-mod occupied_keys;
 
 pub(super) use joined::Joined;
 
 use super::ConsumerId;
 use super::cancellations::Cancellations;
-use super::key_order::{KeyHash, KeyOrder};
+use super::key_order::KeyOrder;
 use super::part::Part;
 use super::record_state::{FAILING_ATTEMPTS, RecordState, Stage};
-use super::schedule::{Rank, Schedule};
+use super::schedule::Schedule;
 use hstream_store::Lsn;
 use joined::JoinedRecords;
 use last_errors::LastErrors;
-use occupied_keys::OccupiedKey;
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use tokio::time::Instant;
 
@@ -103,9 +102,16 @@ pub(super) struct AckWindow {
     records: [u64; Stage::COUNT],
     /// The number of records that are not rejected, by their failed attempts. The last entry includes those with more.
     by_failed_attempts: [u64; FAILING_ATTEMPTS as usize + 1],
-    /// The queues of the keys. Empty unless the order is strict or the keys are paced.
-    order: KeyOrder,
-    occupied: HashMap<KeyHash, OccupiedKey>,
+    /// The queues of the keys, while those are tracked.
+    order: Option<Box<KeyOrder>>,
+    /// The consumer that gets the records, or got them last. A shared subscription has none.
+    pub(super) receiver: Option<ConsumerId>,
+    /// Set when later records could overtake earlier ones of their keys, until the subscription has taken note.
+    pub(super) has_incident: bool,
+    /// Whether records may have been acknowledged before earlier ones of their keys.
+    has_early_acks: bool,
+    /// Set during [`AckWindow::recall_unstarted`].
+    is_recalling: bool,
     /// Last LSN that has entered the window completely, or was skipped.
     position: Lsn,
     /// The last batch with a settled record, a failed attempt or a delay.
@@ -133,8 +139,11 @@ impl AckWindow {
             load_changes: Vec::new(),
             records: [0; Stage::COUNT],
             by_failed_attempts: Default::default(),
-            order: KeyOrder::default(),
-            occupied: HashMap::new(),
+            order: None,
+            receiver: None,
+            has_incident: false,
+            has_early_acks: false,
+            is_recalling: false,
             position: done,
             last_with_history: 0,
             version: 0,
@@ -178,7 +187,7 @@ impl AckWindow {
     /// Returns the approximate memory use.
     pub(super) fn bytes(&self) -> usize {
         let records = self.slots.len() * PART_BYTES + self.schedule.bytes() + self.joined.bytes();
-        records + self.order.bytes() + self.errors.bytes()
+        records + self.key_order().map_or(0, KeyOrder::bytes) + self.errors.bytes()
     }
 
     /// Returns the last batch that has a record in the window.
@@ -292,8 +301,17 @@ impl AckWindow {
         parts.filter_map(|(_, part)| Some(self.slots.get(part)?.end - part.first))
     }
 
-    pub(super) fn key_order(&self) -> &KeyOrder {
-        &self.order
+    pub(super) fn first_record(&self) -> Option<Part> {
+        self.slots.first_key_value().map(|(part, _)| *part)
+    }
+
+    /// Returns whether failed records wait outside the order of the others.
+    pub(super) fn has_failed_records(&self) -> bool {
+        self.due_retries + self.records_in(Stage::Delayed) + self.records_in(Stage::Rejected) > 0
+    }
+
+    pub(super) fn state_of(&self, record: Part) -> Option<RecordState> {
+        self.first_among(record.lsn, &record.indexes()).map(|(_, slot)| slot.state)
     }
 
     /// Returns the consumers that hold records.
@@ -321,28 +339,6 @@ impl AckWindow {
         self.count(lsn, state, indexes.len() as u64, true);
         self.version += 1;
         self.put(Part { lsn, first: indexes.start }, Slot { end: indexes.end, before: self.position, state });
-        self.block_occupied(lsn, indexes);
-    }
-
-    /// Adds the next record of the shard to the queue of its key. Returns whether it may be delivered.
-    pub(super) fn enqueue(&mut self, record: Part, key: KeyHash) -> bool {
-        let is_head = self.order.push(record, key);
-        self.block_occupied(record.lsn, record.first..record.first + 1);
-        is_head
-    }
-
-    /// Limits the due and sent records of each key, or ends that limit. The order must not be strict.
-    ///
-    /// Returns the first batch whose records are held back until they are [enqueued](AckWindow::enqueue) again.
-    pub(super) fn pace_keys(&mut self, records: Option<u64>) -> Option<Lsn> {
-        (self.order, self.joined.last_keyed) = (KeyOrder::with_pace(records), Rank::default());
-        let is_unsent =
-            |state: RecordState| matches!(state.stage, Stage::Blocked | Stage::Waiting) && !state.is_retry;
-        let next = if records.is_some() { RecordState::blocked } else { RecordState::waiting };
-        self.change_all(Lsn::MAX, is_unsent, |state| Change::To(next(state)));
-        self.parts_from(Part::default())
-            .find(|(.., state)| state.stage == Stage::Blocked)
-            .map(|(lsn, ..)| lsn)
     }
 
     /// Applies `change` to the records of the window among `indexes` of a batch. Returns the number of changed records.
@@ -455,39 +451,14 @@ impl AckWindow {
             let is_released = slot.state.stage.is_held() && !state.stage.is_held();
             let cancelled =
                 if is_released { self.cancelled.among(lsn, &among).collect() } else { Vec::new() };
-            if state.stage == Stage::Waiting {
-                self.block_occupied(lsn, among);
-            } else if self.order.is_paced() && !state.stage.is_queued() {
-                self.unblock_after(lsn, among);
-            }
+            self.reorder(lsn, among, slot.state, Some(state));
             cancelled.into_iter().for_each(|record| self.discard(record));
         } else {
             self.joined.remove(part);
             self.errors.remove(lsn, &among);
             self.note_history(lsn);
-            self.unblock_after(lsn, among);
+            self.reorder(lsn, among, slot.state, None);
         }
-    }
-
-    /// Makes the next record of each key due, after these records have left their queues.
-    fn unblock_after(&mut self, lsn: Lsn, indexes: Range<u32>) {
-        if self.order.is_empty() {
-            return;
-        }
-        let mut order = std::mem::take(&mut self.order);
-        let is_paced = order.is_paced();
-        let mut unchecked = Vec::new();
-        order.finish(lsn, indexes, |next| {
-            unchecked.extend(Some(next).filter(|_| !self.occupied.is_empty()));
-            let mut is_open = false;
-            self.change(next.lsn, next.first..next.first + 1, |_, state| {
-                is_open = !is_paced || state.stage.is_queued();
-                if state.stage == Stage::Blocked { Change::To(state.waiting()) } else { Change::Keep }
-            });
-            is_open
-        });
-        self.order = order;
-        unchecked.into_iter().for_each(|next| self.block_occupied(next.lsn, next.first..next.first + 1));
     }
 
     /// Stores a part, merged with the preceding one if they have the same state.

@@ -204,7 +204,7 @@ impl Subscriptions {
 /// Makes a running subscription deliver a hidden shard up to `tail`.
 fn deliver(entry: &Entry, shard: ShardId, tail: Lsn) {
     if let Some(live) = entry.live() {
-        live.state().add_temporary_shard(shard, tail, Instant::now());
+        live.state().add_temporary_shard(shard, tail);
         live.state().tail(shard, tail);
         live.wake.notify_one();
     }

@@ -12,7 +12,6 @@ use hstream_cluster::ownership::Kind;
 use hstream_store::{ShardId, concurrently};
 use std::collections::HashMap;
 use std::sync::Arc;
-use tokio::time::Instant;
 
 /// A hidden stream without a subscription is removed at this age. Before, its redrive may still be copying.
 const UNUSED_AGE_MS: u64 = 5 * 60 * 1000;
@@ -79,7 +78,7 @@ impl Subscriptions {
         }
         entry.redefine(reduced, &[], &*self.meta, &self.ownership, &claim).await?;
         if let Some(live) = entry.live() {
-            live.state().remove_temporary_shard(shard, Instant::now());
+            live.state().remove_temporary_shard(shard);
             live.wake.notify_one();
         }
         self.delete_hidden(stream).await?;

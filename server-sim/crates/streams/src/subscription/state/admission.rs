@@ -2,12 +2,13 @@
 
 use super::{Job, State};
 use crate::subscription::ConsumerId;
-use crate::subscription::key_order::KeyHash;
+use crate::subscription::key_order::{KeyHash, KeyRule};
 use crate::subscription::part::{Part, WHOLE_BATCH};
 use crate::subscription::record_state::{RecordState, Stage};
 use crate::subscription::shard::NewRecords;
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::workload::Activity;
+use std::ops::Range;
 
 /// Maximum number of records that one step admits.
 pub(super) const MAX_ADMITTED: u32 = 4096;
@@ -19,12 +20,6 @@ const MAX_BLOCKED: u64 = 1_250_000;
 pub(super) const MAX_RESTORED_BATCHES: u64 = 100;
 
 impl State {
-    /// Returns whether the order is strict, or the keys of a shard are paced.
-    pub(super) fn reads_keys(&self, id: ShardId) -> bool {
-        self.queue.strict_order
-            || self.shards.get(&id).is_some_and(|shard| shard.window.key_order().is_paced())
-    }
-
     /// Returns whether a shard may read further records for a consumer, although it holds others back.
     pub(super) fn may_admit(&self, id: ShardId, to: ConsumerId) -> bool {
         let blocked = self.shards.get(&id).map_or(0, |shard| shard.window.records_in(Stage::Blocked));
@@ -32,8 +27,8 @@ impl State {
         let is_filling =
             self.consumers.get(&to).is_some_and(|consumer| consumer.workload.activity == Activity::Filling);
         let is_idle = is_filling || self.idle.contains(&to) || self.shares.holds_nothing(to);
-        // Neither paced keys nor retries ever leave a consumer without records.
-        let searches = is_idle || !self.queue.strict_order || self.retry_allowance(to) == 0;
+        // Neither a stalled or paced key nor retries ever leave a consumer without records.
+        let searches = is_idle || self.key_rule(to) != Some(KeyRule::Single) || self.retry_allowance(to) == 0;
         blocked < share.max(1) || (searches && blocked < MAX_BLOCKED && self.memory.has_room_to_search())
     }
 
@@ -64,9 +59,10 @@ impl State {
     /// Takes the result of a [`Job::Keys`]. Records without an entry in `keys` wait for no other record.
     pub(in crate::subscription) fn admit(&mut self, id: ShardId, records: &NewRecords, keys: &[KeyHash]) {
         let lsn = records.lsn;
-        let uses_keys = self.reads_keys(id);
         let Some(shard) = self.shards.get_mut(&id).filter(|shard| shard.continues(lsn)) else { return };
         let mut acked = self.early.among(id, lsn, &records.indexes).into_iter().flatten().peekable();
+        // Consecutive records in the same stage enter the window together.
+        let mut parts: Vec<(Range<u32>, Stage)> = Vec::new();
         for (offset, first) in records.indexes.clone().enumerate() {
             if acked.next_if_eq(&first).is_some() || shard.window.cancelled.contains(Part { lsn, first }) {
                 shard.window.note_history(lsn);
@@ -82,9 +78,15 @@ impl State {
                 self.must_save = true;
                 continue;
             }
-            let is_first = key.filter(|_| uses_keys).is_none_or(|key| shard.window.enqueue(record, key));
-            let stage = if is_first { Stage::Waiting } else { Stage::Blocked };
-            shard.window.insert(lsn, first..first + 1, RecordState::new(stage, 0, None));
+            let is_released = key.is_none_or(|key| shard.window.enqueue(record, key));
+            let stage = if is_released { Stage::Waiting } else { Stage::Blocked };
+            match parts.last_mut() {
+                Some((indexes, last)) if indexes.end == first && *last == stage => indexes.end += 1,
+                _ => parts.push((record.indexes(), stage)),
+            }
+        }
+        for (indexes, stage) in parts {
+            shard.window.insert(lsn, indexes, RecordState::new(stage, 0, None));
         }
         shard.went_up_to(records.indexes.end);
         self.early.forget(id, lsn, records.indexes.end);
@@ -92,18 +94,14 @@ impl State {
         self.note(id);
     }
 
-    /// Returns the test for the records that belong in the queues of their keys, when those are rebuilt.
-    fn needs_key(&self, id: ShardId) -> impl Fn(RecordState) -> bool + Copy + use<> {
-        let is_strict = self.queue.strict_order;
-        let has_stop = self.stops.holds_keys_of(id);
-        move |state| is_strict || state.stage == Stage::Blocked || (has_stop && !state.stage.is_held())
-    }
-
     /// Plans the reading of the next restored keys, if a shard has any left.
     pub(super) fn next_unkeyed(&mut self, id: ShardId) -> Option<Job> {
         let from = self.shards.get(&id)?.unkeyed?;
-        let needs_key = self.needs_key(id);
         let shard = self.shards.get_mut(&id)?;
+        // The consumers of the previous owner have yet to say which of these records they have.
+        if !self.queue.shared && shard.has_former_holders && self.leases.awaits_former() {
+            return None;
+        }
         let mut restored = shard.window.unscheduled_batches(from).peekable();
         let first = restored.peek().copied();
         let is_near = |lsn: &Lsn| first.is_some_and(|first| lsn - first < MAX_RESTORED_BATCHES);
@@ -111,7 +109,7 @@ impl State {
         batches.dedup();
         shard.unkeyed = first;
         if first.is_none() {
-            shard.window.enqueue_joined(None, needs_key);
+            shard.window.enqueue_joined(None);
         }
         // Due records may have waited for the last keys.
         self.sent |= first.is_none();
@@ -129,22 +127,17 @@ impl State {
     /// Takes a result of a [`Job::RestoreKeys`]: the keys of all records of a batch, or none if it cannot be unpacked.
     pub(in crate::subscription) fn restore_keys(&mut self, id: ShardId, lsn: Lsn, keys: &[KeyHash]) {
         self.occupy_claimed_keys(id, lsn, keys);
-        let needs_key = self.needs_key(id);
         let Some(shard) = self.shards.get_mut(&id) else { return };
         let is_next = |from| shard.window.unscheduled_batches(from).next() == Some(lsn);
         if !shard.unkeyed.is_some_and(is_next) {
             return;
         }
-        let parts = shard
-            .window
-            .among(lsn, WHOLE_BATCH)
-            .filter(|(_, state)| !state.was_scheduled && needs_key(*state));
+        let parts = shard.window.among(lsn, WHOLE_BATCH).filter(|(_, state)| !state.was_scheduled);
         let records: Vec<u32> = parts.flat_map(|(indexes, _)| indexes).collect();
         for first in records {
-            shard.window.enqueue_joined(Some(Part { lsn, first }), needs_key);
-            if keys.get(first as usize).is_none_or(|key| shard.window.enqueue(Part { lsn, first }, *key)) {
-                shard.window.unblock(Part { lsn, first });
-            }
+            let record = Part { lsn, first };
+            shard.window.enqueue_joined(Some(record));
+            shard.window.enqueue_existing(record, keys.get(first as usize).copied());
         }
         shard.unkeyed = Some(lsn.saturating_add(1));
         self.note(id);

@@ -28,6 +28,8 @@ pub(in crate::subscription) struct ConsumerSettings {
     pub(in crate::subscription) record_limit: Option<u64>,
     /// A consumer with a lease has an instance.
     pub(in crate::subscription) kind: SessionKind,
+    /// Whether it keeps the order of the keys among the records that it has. With `false`, it asks for no order.
+    pub(in crate::subscription) keeps_key_order: Option<bool>,
     /// The budget that its outgoing messages are charged to.
     pub(in crate::subscription) memory: Option<Arc<Budget>>,
 }
@@ -60,6 +62,8 @@ pub(super) struct Attached {
     pub(super) is_resuming: bool,
     /// Whether its latest start, perhaps in an earlier call, may have been that of a record that runs alone.
     pub(super) may_run_alone: bool,
+    /// The number of its last applied reports, as a batch has last told it.
+    pub(super) announced_reports: u64,
     /// `None` unless it has asked for notices.
     pub(super) listener: Option<Listener>,
 }

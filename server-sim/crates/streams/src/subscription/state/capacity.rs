@@ -2,10 +2,12 @@
 
 use super::State;
 use crate::subscription::ConsumerId;
+use crate::subscription::ack_window::Load;
 use crate::subscription::delivery::Outgoing;
 use crate::subscription::outbox::Room;
 use crate::subscription::record_state::Delivery;
 use hstream_store::ShardId;
+use hstreamdb_proto::leases::LeaseDirective;
 use std::ops::Bound;
 use tokio::time::Instant;
 
@@ -16,8 +18,8 @@ impl State {
     }
 
     /// Returns the consumer to send a shard's next records to, and its capacity, if any can be sent now.
-    pub(super) fn capacity(&self, id: ShardId, now: Instant) -> Option<(ConsumerId, Room)> {
-        if self.is_held_up(id, now) {
+    pub(super) fn capacity(&self, id: ShardId) -> Option<(ConsumerId, Room)> {
+        if self.is_held_up(id) {
             return None;
         }
         let (to, room) = match self.queue.shared {
@@ -67,35 +69,43 @@ impl State {
     pub(super) fn outbox_room(&self, id: ConsumerId) -> Option<Room> {
         let consumer = self.consumers.get(&id).filter(|consumer| !consumer.suspended)?;
         // The next owner must know whom to wait for.
-        let is_unknown = self.queue.strict_order && self.leases.get(id).is_some_and(|lease| !lease.is_stored);
-        consumer.outbox.room().filter(|_| !is_unknown)
+        consumer.outbox.room().filter(|_| !self.awaits_saved_lease(id))
     }
 
     /// Returns whether a shard must wait: after a failure, or while another consumer may run earlier records of it.
-    pub(super) fn is_held_up(&self, id: ShardId, now: Instant) -> bool {
+    pub(super) fn is_held_up(&self, id: ShardId) -> bool {
         let Some(shard) = self.shards.get(&id) else { return true };
-        let will_return = |holder| {
-            self.leases.is_running(holder)
-                && self
-                    .consumers
-                    .get(&holder)
-                    .is_none_or(|consumer| consumer.is_resuming || consumer.is_stopping())
+        let may_start = |(holder, load): (ConsumerId, Load)| {
+            let is_leaving = Some(holder) != self.owner(id) || shard.returning.contains(&holder);
+            load.sent > 0 && is_leaving && self.leases.is_running(holder)
         };
         shard.retry_at.is_some()
-            || self.stops.holder_of(id).is_some()
+            || self.awaits_keys(id, shard)
             || self.awaits_claimed_keys(id)
-            || shard.lane_limit.as_ref().is_some_and(|limit| !limit.returning.is_empty())
             || (shard.has_former_holders && self.leases.awaits_former())
-            || (shard.yields_until.is_some_and(|until| now < until) && self.is_held_by_others(id))
-            || (!self.queue.shared
-                && shard.window.loads().any(|(holder, load)| {
-                    load.sent > 0 && Some(holder) != self.owner(id) && will_return(holder)
-                }))
+            || (!self.queue.shared && shard.window.loads().any(may_start))
     }
 
     /// Queues a message for a consumer. Returns `None` if the consumer has left.
-    pub(super) fn push(&mut self, to: ConsumerId, outgoing: Outgoing, now: Instant) -> Option<Delivery> {
+    pub(super) fn push(
+        &mut self,
+        id: ShardId,
+        to: ConsumerId,
+        mut outgoing: Outgoing,
+        now: Instant,
+    ) -> Option<Delivery> {
         let consumer = self.consumers.get_mut(&to)?;
+        let shard = self.shards.get_mut(&id)?;
+        shard.last_receiver = Some(to);
+        self.leases.supersede_expired();
+        if let Some(lease) = self.leases.get(to).filter(|lease| lease.keeps_key_order) {
+            if std::mem::replace(&mut consumer.announced_reports, lease.applied) != lease.applied {
+                outgoing.add(LeaseDirective::Applied(lease.applied).entry());
+            }
+            if shard.has_unsaved_incident() {
+                outgoing.add(LeaseDirective::AfterIncident.entry());
+            }
+        }
         consumer.fill_ends_at = None;
         consumer.outlook.iter_mut().for_each(|outlook| outlook.is_supplied = true);
         let message = consumer.outbox.push(outgoing.message, outgoing.bytes)?;
@@ -108,10 +118,10 @@ impl State {
     }
 
     /// Returns whether a consumer for which a message was prepared may still receive records of the shard.
-    pub(super) fn may_receive(&self, id: ShardId, to: ConsumerId, now: Instant) -> bool {
+    pub(super) fn may_receive(&self, id: ShardId, to: ConsumerId) -> bool {
         self.is_receiver(id, to)
             && self.rules.max_unacked > 0
             && self.consumers.get(&to).is_some_and(|consumer| !consumer.suspended)
-            && !self.is_held_up(id, now)
+            && !self.is_held_up(id)
     }
 }

@@ -1,9 +1,8 @@
 //! Protects the calls that were running when the previous owner crashed. The ack window may lack their records.
 //!
-//! Without strict order, a claimed record enters the window as started. Under strict order, the crash may have lost the
-//! acknowledgement of an earlier record of its key, so its outcome cannot count. The claim then occupies the key: no
-//! record of it is delivered until the call has ended. The calls of a [stopping](super::stops) consumer occupy their
-//! keys in the same way.
+//! A claimed record normally enters the window as started. But the crash may have lost the outcome of an earlier record
+//! of its key, and then the call's outcome cannot count. Its claim occupies the key instead: no record of that is
+//! delivered until the call has ended.
 
 use super::admission::MAX_RESTORED_BATCHES;
 use super::{Job, State};
@@ -33,8 +32,8 @@ struct Claim {
     key: Option<KeyHash>,
     /// Whether it stems from an earlier call of its consumer, which has not repeated it yet.
     is_stale: bool,
-    /// Whether it stems from a stop. Its record is in the window, and it lasts while its consumer holds that.
-    is_held: bool,
+    /// Whether the delivery is void, so that the claim occupies its key.
+    is_void: bool,
 }
 
 #[derive(Debug, Default)]
@@ -70,6 +69,11 @@ impl Claims {
             .is_some()
     }
 
+    /// Returns whether a claim occupies a key of a shard, or will once that is read.
+    pub(super) fn occupy_keys_of(&self, shard: ShardId) -> bool {
+        self.records.range(in_batches(shard, 0, Lsn::MAX)).any(|(_, claim)| claim.is_void)
+    }
+
     /// Returns whether a consumer's claims outlast its lease.
     pub(super) fn outlast(&self, id: ConsumerId) -> bool {
         self.ends.contains_key(&id)
@@ -91,7 +95,7 @@ impl Claims {
         self.ends.remove(&earlier);
         let passed: Vec<_> = self.records.extract_if(.., |(.., holder), _| *holder == earlier).collect();
         for ((shard, record, _), claim) in passed {
-            self.records.insert((shard, record, id), Claim { is_stale: !claim.is_held, ..claim });
+            self.records.insert((shard, record, id), Claim { is_stale: true, ..claim });
         }
     }
 
@@ -107,39 +111,46 @@ impl State {
         if !is_resuming && self.claims.records.is_empty() {
             return;
         }
-        let is_strict = self.queue.strict_order;
+        let may_continue = self.keeps_key_order(id) && self.accepts_outcomes(id);
+        let is_fenced = self.is_fenced(id);
+        // Whether it begins a claim, and whether that is void.
         let reports = directives::parse(entries).filter_map(|(directive, ids)| match directive {
-            _ if is_strict => None,
-            Directive::Started | Directive::StartedAlone | Directive::Extend => Some((true, ids)),
-            _ => Some((false, ids)),
+            _ if is_fenced && !may_continue => None,
+            Directive::Started | Directive::StartedAlone | Directive::Extend => Some((true, false, ids)),
+            _ => Some((false, false, ids)),
         });
-        let lease_reports =
-            leases::parse(entries).filter_map(|(directive, ids)| match (directive, is_strict) {
-                (LeaseDirective::Occupied, true) => Some((true, ids)),
-                (LeaseDirective::Vacated, true) | (LeaseDirective::Postpone(_), false) => Some((false, ids)),
-                _ => None,
-            });
-        let changes = reports.chain(lease_reports).filter(|(begins, _)| is_resuming || !begins);
-        let changes = changes.flat_map(|(begins, ids)| records_of(ids).map(move |record| (begins, record)));
-        for (begins, (shard, record)) in changes.take(id_runs::MAX_RECORDS as usize) {
+        let lease_reports = leases::parse(entries).filter_map(|(directive, ids)| match directive {
+            LeaseDirective::Occupied if is_fenced => Some((true, true, ids)),
+            LeaseDirective::Vacated => Some((false, true, ids)),
+            LeaseDirective::Postpone(_) => Some((false, false, ids)),
+            _ => None,
+        });
+        let changes = reports.chain(lease_reports).filter(|(begins, ..)| is_resuming || !begins);
+        let changes = changes
+            .flat_map(|(begins, is_void, ids)| records_of(ids).map(move |record| (begins, is_void, record)));
+        for (begins, is_void, (shard, record)) in changes.take(id_runs::MAX_RECORDS as usize) {
             let claim = (shard, record, id);
-            if begins { self.claim(claim) } else { self.end_claims(claim..=claim, |_, _| true) }
+            if begins {
+                self.claim(claim, is_void);
+            } else {
+                self.end_claims(claim..=claim, |_, claim| claim.is_void == is_void);
+            }
         }
     }
 
-    fn claim(&mut self, id @ (shard, record, _): ClaimId) {
-        let is_strict = self.queue.strict_order;
+    fn claim(&mut self, id @ (shard, record, holder): ClaimId, is_void: bool) {
+        let keeps_calls = self.is_fenced(holder) || !self.rules.redeliver_on_disconnect;
         let claims = &mut self.claims;
         let is_new = |shard: &Shard| record >= shard.first_new() || shard.window.schedule.contains(record);
-        let is_needed = |shard| is_strict || (is_new(shard) && !self.rules.redeliver_on_disconnect);
+        let is_needed = |shard| is_void || (is_new(shard) && keeps_calls);
         if !self.shards.get(&shard).is_some_and(is_needed) {
             return;
         }
-        if let Some(claim) = claims.records.get_mut(&id) {
+        if let Some(claim) = claims.records.get_mut(&id).filter(|claim| claim.is_void || !is_void) {
             claim.is_stale = false;
         } else if claims.records.len().max(claims.unread.len()) < MAX_CLAIMS {
-            claims.records.insert(id, Claim::default());
-            claims.unread.extend(is_strict.then_some((shard, record.lsn)));
+            claims.records.insert(id, Claim { is_void, ..Claim::default() });
+            claims.unread.extend(is_void.then_some((shard, record.lsn)));
         } else if !std::mem::replace(&mut claims.has_warned, true) {
             tracing::warn!(
                 subscription = self.rules.subscription,
@@ -149,42 +160,13 @@ impl State {
         }
     }
 
-    /// Claims the keys of the records that a consumer has started in a shard. Returns false if they are too many.
-    pub(super) fn claim_started(&mut self, id: ShardId, holder: ConsumerId) -> bool {
-        let room = MAX_CLAIMS.saturating_sub(self.claims.records.len().max(self.claims.unread.len())) as u64;
-        let Some(shard) = self.shards.get(&id).filter(|shard| shard.window.load_of(holder).started <= room)
-        else {
-            return false;
-        };
-        for (lsn, indexes, _) in shard.window.held_by(holder) {
-            let claim = Claim { is_held: true, ..Claim::default() };
-            self.claims.records.extend(indexes.map(|first| ((id, Part { lsn, first }, holder), claim)));
-            self.claims.unread.insert((id, lsn));
-        }
-        true
-    }
-
-    /// Undoes [`State::claim_started`] for the records that the consumer no longer holds, or for all without a lease.
-    pub(super) fn end_finished_claims(&mut self, id: ShardId, holder: ConsumerId) {
-        let shard = self.shards.get(&id).filter(|_| self.leases.is_running(holder));
-        let runs = |Part { lsn, first }| {
-            shard.is_some_and(|shard| {
-                shard
-                    .window
-                    .among(lsn, first..first.saturating_add(1))
-                    .any(|(_, state)| state.holder == holder)
-            })
-        };
-        let claims = self.claims.records.range(in_batches(id, 0, Lsn::MAX)).map(|(claim, _)| *claim);
-        for ended in claims.filter(|(_, record, of)| *of == holder && !runs(*record)).collect::<Vec<_>>() {
-            self.end_claims(ended..=ended, |_, claim| claim.is_held);
-        }
-    }
-
     fn end_claims(&mut self, among: impl RangeBounds<ClaimId>, selects: impl Fn(ConsumerId, Claim) -> bool) {
         let ended = self.claims.records.extract_if(among, |(.., holder), claim| selects(*holder, *claim));
         for (id, key) in ended.filter_map(|((id, ..), claim)| Some((id, claim.key?))).collect::<Vec<_>>() {
-            self.change_window(id, |window| window.vacate(key));
+            if let Some(shard) = self.shards.get_mut(&id) {
+                shard.window.vacate(key);
+            }
+            self.note(id);
         }
     }
 
@@ -224,23 +206,19 @@ impl State {
             return;
         };
         let claims = self.claims.records.range_mut(in_batches(id, lsn, lsn));
-        for ((_, record, _), claim) in claims.filter(|(_, claim)| claim.key.is_none()) {
+        for ((_, record, _), claim) in claims.filter(|(_, claim)| claim.is_void && claim.key.is_none()) {
             claim.key = keys.get(record.first as usize).copied();
             claim.key.into_iter().for_each(|key| shard.window.occupy(key));
-        }
-        if self.claims.unread_in(id).next().is_none() {
-            shard.window.block_all_occupied();
         }
         self.note(id);
     }
 
-    /// Without strict order, gives the claimed ones of the records that have just entered the window to their
-    /// consumers.
+    /// Gives the claimed ones of the records that have just entered the window to their consumers.
     pub(super) fn adopt_claims(&mut self, id: ShardId, records: &NewRecords) {
-        let Some(shard) = self.shards.get_mut(&id).filter(|_| !self.queue.strict_order) else { return };
+        let Some(shard) = self.shards.get_mut(&id) else { return };
         let end = Part { lsn: records.lsn, first: records.indexes.end };
         let reached = self.claims.records.extract_if(in_batches(id, 0, end.lsn), |(_, record, _), claim| {
-            *record < end && !claim.is_held && !shard.window.schedule.contains(*record)
+            *record < end && !claim.is_void && !shard.window.schedule.contains(*record)
         });
         for ((_, Part { lsn, first }, holder), _) in reached.collect::<Vec<_>>() {
             let Some(lease) = self.leases.get(holder).filter(|_| self.leases.is_running(holder)) else {

@@ -73,23 +73,26 @@ impl State {
             limits_lanes_at: now,
             fill_ends_at: None,
             listener: None,
+            announced_reports: 0,
             may_run_alone: earlier.is_some(),
             is_resuming: kind.resumes(),
         };
         self.announce_rules(&attached);
         if let Some(earlier) = earlier {
-            self.end_call(earlier, REPLACED, now);
+            self.end_call(earlier, REPLACED);
             self.change_held(earlier, |state| Change::To(state.held_by(id)));
             self.claims.pass_on(earlier, id);
-            self.stops.pass_on(earlier, id);
+            self.shards.values_mut().for_each(|shard| shard.pass_on(earlier, id));
         }
         if let Some((instance, duration)) = lease {
-            self.leases.grant(id, instance, duration, now);
-            self.must_save |= self.queue.strict_order;
+            let keeps_key_order =
+                attached.settings.keeps_key_order == Some(true) && self.queue.orders_in_consumers();
+            self.leases.grant(id, instance, duration, keeps_key_order, now);
+            self.must_save |= self.is_fenced(id);
         }
         self.consumers.insert(id, attached);
         let moved = self.assignment.attach(id);
-        self.reassigned(moved, now);
+        self.reassigned(moved);
         Some((id, outbox))
     }
 
@@ -114,16 +117,26 @@ impl State {
         self.leases.get(id).is_some_and(|lease| lease.is_continued)
     }
 
+    /// Returns whether this node has waited for a consumer since a crash, so that it may repeat what the crash has lost.
+    pub(in crate::subscription) fn is_awaited(&self, id: ConsumerId) -> bool {
+        self.leases.get(id).is_some_and(|lease| lease.is_awaited && lease.keeps_key_order)
+    }
+
+    /// Returns whether the outcomes of a consumer count.
+    pub(super) fn accepts_outcomes(&self, id: ConsumerId) -> bool {
+        !self.is_fenced(id) || self.is_continued(id) || self.is_awaited(id)
+    }
+
     /// Completes the attachment of a consumer with a lease. It has dropped the records that it has not reported as
     /// started.
-    pub(super) fn resume(&mut self, id: ConsumerId, now: Instant) {
+    pub(super) fn resume(&mut self, id: ConsumerId) {
         if self.consumers.get_mut(&id).is_some_and(|consumer| std::mem::take(&mut consumer.is_resuming)) {
             self.leases.resume(id);
             self.end_stale_claims(id);
-            self.change_held(id, |state| {
-                if state.stage == Stage::Sent { Change::To(state.waiting()) } else { Change::Keep }
-            });
-            self.hand_over(self.shards_held_by(id), now);
+            for shard in self.shards_held_by(id) {
+                self.change_window(shard, |window| window.recall_unstarted(id));
+            }
+            self.hand_over(self.shards_held_by(id));
         }
     }
 
@@ -139,12 +152,12 @@ impl State {
     /// With a lease, it keeps its records until the lease ends. Otherwise its unsent records are due immediately, and
     /// the others after the ack timeout, or immediately with `redeliver_on_disconnect`.
     pub(in crate::subscription) fn detach(&mut self, id: ConsumerId, now: Instant) {
-        let Some((settings, first_unsent)) = self.remove(id, now) else { return };
+        let Some((settings, first_unsent)) = self.remove(id) else { return };
         let at_once = self.rules.redeliver_on_disconnect && settings.record_limit.is_none();
         if !settings.kind.resumes() {
             let departure = settings.kind.reports_starts().then(|| self.departure(id, false));
             self.abandon(id, departure, first_unsent, at_once.then_some(now));
-        } else if at_once && !self.queue.strict_order {
+        } else if at_once && !self.is_fenced(id) {
             self.end_lease(id, now);
         }
     }
@@ -155,7 +168,7 @@ impl State {
     /// acknowledge them. With a delivery limit and no delivery reports, they wait for the ack timeout.
     /// Otherwise a few restarts would dead-letter records that no application has seen.
     pub(in crate::subscription) fn leave(&mut self, id: ConsumerId, now: Instant) {
-        let Some((settings, first_unsent)) = self.remove(id, now) else { return };
+        let Some((settings, first_unsent)) = self.remove(id) else { return };
         let at_once =
             settings.kind.reports_starts() || (settings.instance.is_some() && self.rules.max_deliveries == 0);
         let departure = settings.kind.reports_starts().then(|| self.departure(id, true));
@@ -172,7 +185,7 @@ impl State {
     /// Ends the leases whose consumers have been silent for too long.
     pub(super) fn expire_leases(&mut self, now: Instant) {
         while let Some((_, id)) = self.leases.first_end().filter(|(end, _)| *end <= now) {
-            self.end_call(id, "the consumer has not renewed its lease in time; attach again", now);
+            self.end_call(id, "the consumer has not renewed its lease in time; attach again");
             self.end_lease(id, now);
         }
     }
@@ -214,7 +227,9 @@ impl State {
         self.claims.end_at(id, if at_once { now } else { heard_at + self.rules.ack_timeout });
         self.leases.expire(id);
         for expired in self.leases.expired() {
-            if self.shards_held_by(expired).is_empty() && !self.claims.outlast(expired) {
+            // The outcomes of the latest one still count if it returns before another consumer gets a record.
+            let may_continue = expired == id && self.keeps_key_order(id);
+            if !may_continue && self.shards_held_by(expired).is_empty() && !self.claims.outlast(expired) {
                 self.leases.remove(expired);
             }
         }
@@ -225,32 +240,32 @@ impl State {
         self.queue.job_queue || self.leases.get(id).is_some_and(|lease| lease.redelivers)
     }
 
-    fn end_call(&mut self, id: ConsumerId, reason: &str, now: Instant) {
+    fn end_call(&mut self, id: ConsumerId, reason: &str) {
         if let Some(outbox) = self.consumers.get(&id).map(|consumer| consumer.outbox.clone()) {
-            self.remove(id, now);
+            self.remove(id);
             outbox.end(Err(ServerError::new(Class::ServerNotAvailable, reason)));
         }
     }
 
     /// Removes a call, but not its records. Returns its settings and the number of its first unsent message.
-    fn remove(&mut self, id: ConsumerId, now: Instant) -> Option<(ConsumerSettings, u64)> {
+    fn remove(&mut self, id: ConsumerId) -> Option<(ConsumerSettings, u64)> {
         let consumer = self.consumers.remove(&id)?;
         self.stats.not_sent(consumer.outbox.records());
         let first_unsent = consumer.outbox.close();
         let moved = self.assignment.detach(id);
         self.shares.detach(id);
         self.idle.remove(&id);
-        self.reassigned(moved, now);
-        self.ensure_owner(now);
+        self.reassigned(moved);
+        self.ensure_owner();
         Some((consumer.settings, first_unsent))
     }
 
     /// Reinstates a stalled consumer if no other one can own the shards.
-    pub(super) fn ensure_owner(&mut self, now: Instant) {
+    pub(super) fn ensure_owner(&mut self) {
         if self.consumers.values().all(|other| other.suspended)
             && let Some((&first, _)) = self.consumers.iter().find(|(_, other)| !other.is_stopping())
         {
-            self.reinstate(first, now);
+            self.reinstate(first);
         }
     }
 

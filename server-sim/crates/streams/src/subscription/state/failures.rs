@@ -66,7 +66,7 @@ impl State {
 
     /// Sends records to the dead-letter stream. Like an acknowledgement, this is valid from any consumer.
     pub(super) fn reject(&mut self, id: ConsumerId, run: Run, reason: Option<&Arc<str>>, now: Instant) {
-        let is_fenced = self.queue.strict_order && self.kind_of(id).fences_outcomes();
+        let is_fenced = self.is_fenced(id) && self.kind_of(id).fences_outcomes();
         let failure = Failure { at: now, delay: None, is_final: true, is_timeout: false, reason };
         self.fail_run(id, run, failure, |state, current| match current.stage {
             Stage::Rejected => false,

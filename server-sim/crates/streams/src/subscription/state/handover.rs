@@ -4,26 +4,23 @@
 //! delivery. From other consumers the server takes them at once.
 
 use super::State;
+use super::attached::Attached;
 use crate::subscription::ConsumerId;
-use crate::subscription::ack_window::{Change, Load};
+use crate::subscription::ack_window::Change;
 use crate::subscription::record_state::Stage;
 use hstream_store::ShardId;
 use hstreamdb_proto::workload::Activity;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long a reassigned shard waits while its previous owner has unacknowledged records.
-///
-/// This lets a healthy consumer finish, without a stalled one causing much delay.
-pub(super) const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Minimum interval between two recalls for the idle consumers of a shared subscription.
 pub(super) const RECALL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl State {
     /// Call this after every change of the assignment.
-    pub(super) fn reassigned(&mut self, moved: Vec<ShardId>, now: Instant) {
+    pub(super) fn reassigned(&mut self, moved: Vec<ShardId>) {
         self.share_window();
-        self.hand_over(moved, now);
+        self.hand_over(moved);
     }
 
     pub(super) fn share_window(&mut self) {
@@ -31,57 +28,48 @@ impl State {
         self.shares.share_among(|id| (self.queue.shared && is_active(id)) || self.assignment.owns(id));
     }
 
-    /// Holds shards back while consumers other than their owners have records of them, and recalls the unstarted ones.
-    pub(super) fn hand_over(&mut self, shards: Vec<ShardId>, now: Instant) {
-        for id in shards.into_iter().filter(|_| !self.queue.shared).collect::<Vec<_>>() {
-            let foreign = self.is_held_by_others(id);
-            let owner = self.owner(id);
-            self.recall_from_former_owners(id, owner);
-            if self.stops.holds_keys_of(id) {
-                self.announce_overtaking(id);
-            }
-            if let Some(shard) = self.shards.get_mut(&id) {
-                shard.yields_until = foreign.then(|| now + HANDOVER_TIMEOUT);
-                self.note(id);
-            }
+    /// Recalls the unstarted records of shards from the consumers that no longer own them.
+    pub(super) fn hand_over(&mut self, shards: Vec<ShardId>) {
+        if self.queue.shared {
+            return;
         }
-    }
-
-    /// Whether an attached consumer that does not own the shard has unacknowledged records of it. Stopping ones have
-    /// [their own rule](super::stops).
-    pub(super) fn is_held_by_others(&self, id: ShardId) -> bool {
-        let owner = self.owner(id);
-        let is_other = |holder| {
-            Some(holder) != owner && self.consumers.get(&holder).is_some_and(|other| !other.is_stopping())
-        };
-        self.shards.get(&id).is_some_and(|shard| shard.window.loads().any(|(holder, _)| is_other(holder)))
+        for id in shards {
+            let owner = self.owner(id);
+            self.recall(id, |holder| Some(holder) != owner);
+            self.note(id);
+        }
     }
 
     /// Asks the selected consumers with a lease to return their unstarted records of a shard.
-    pub(super) fn recall(&self, id: ShardId, selects: impl Fn(ConsumerId) -> bool) {
-        self.recall_loads(id, |holder, load| load.sent > 0 && selects(holder));
-    }
-
-    /// Recalls the records of a shard that has moved. A consumer with only started ones is told too: a failed record
-    /// may wait there for its next try, and the new owner would overtake it.
-    fn recall_from_former_owners(&self, id: ShardId, owner: Option<ConsumerId>) {
-        let may_hold_keys = |holder| {
-            !self.queue.strict_order && self.consumers.get(&holder).is_some_and(|held| !held.is_stopping())
-        };
-        self.recall_loads(id, |holder, load| {
-            Some(holder) != owner && (load.sent > 0 || (load.started > 0 && may_hold_keys(holder)))
-        });
-    }
-
-    fn recall_loads(&self, id: ShardId, selects: impl Fn(ConsumerId, Load) -> bool) {
-        let loads = self.shards.get(&id).into_iter().flat_map(|shard| shard.window.loads());
-        for (holder, _) in loads.filter(|(holder, load)| selects(*holder, *load)) {
-            if let Some(consumer) =
-                self.consumers.get(&holder).filter(|consumer| consumer.settings.kind.returns_revoked())
-            {
-                consumer.outbox.revoke(id);
+    pub(super) fn recall(&mut self, id: ShardId, selects: impl Fn(ConsumerId) -> bool) {
+        let Some(shard) = self.shards.get_mut(&id) else { return };
+        for (holder, _) in shard.window.loads().filter(|(holder, load)| load.sent > 0 && selects(*holder)) {
+            let consumer = self.consumers.get(&holder);
+            let Some(consumer) = consumer.filter(|consumer| consumer.settings.kind.returns_revoked()) else {
+                continue;
+            };
+            consumer.outbox.revoke(id);
+            if !self.queue.shared && !shard.returning.contains(&holder) {
+                shard.returning.push(holder);
             }
         }
+    }
+
+    /// Like [`State::recall`], for all shards.
+    pub(super) fn recall_all(&mut self, selects: impl Fn(ConsumerId) -> bool) {
+        for id in self.shards.keys().copied().collect::<Vec<_>>() {
+            self.recall(id, &selects);
+        }
+    }
+
+    /// Moves the shards and the unstarted records of a consumer that begins to stop.
+    pub(super) fn begin_stop(&mut self, id: ConsumerId) {
+        let Some(consumer) = self.consumers.get_mut(&id) else { return };
+        consumer.suspended = true;
+        consumer.waiting = None;
+        self.leases.note_stop(id);
+        self.suspend(id);
+        self.ensure_owner();
     }
 
     /// While a consumer of a shared subscription is idle, recalls the unstarted records of clients before 0.8, which
@@ -96,9 +84,12 @@ impl State {
             // The unstarted records of an idle consumer wait for their keys. Only a consumer without records is sure to
             // start them; between others they would move back and forth.
             let recalls_all = self.idle_without_records().next().is_some();
-            let is_old = |holder| self.consumers.get(&holder).is_some_and(|held| held.outlook.is_none());
-            let selects = |holder| is_old(holder) && (recalls_all || !self.idle.contains(&holder));
-            self.shards.keys().for_each(|id| self.recall(*id, selects));
+            let is_selected = |(id, consumer): &(&ConsumerId, &Attached)| {
+                consumer.outlook.is_none() && (recalls_all || !self.idle.contains(id))
+            };
+            let selected: Vec<ConsumerId> =
+                self.consumers.iter().filter(is_selected).map(|(id, _)| *id).collect();
+            self.recall_all(|holder| selected.contains(&holder));
         }
         Some(self.recall_at)
     }
@@ -121,7 +112,7 @@ impl State {
         } else if stalls_at > now {
             return stalls_at;
         } else if self.has_substitute(holder) {
-            self.suspend(holder, now);
+            self.suspend(holder);
         }
         now + self.rules.ack_timeout
     }
@@ -150,7 +141,7 @@ impl State {
     }
 
     /// Gives the shards and the prefetched records of a stalled or stopping consumer to the others.
-    pub(super) fn suspend(&mut self, id: ConsumerId, now: Instant) {
+    pub(super) fn suspend(&mut self, id: ConsumerId) {
         let Some(consumer) = self.consumers.get_mut(&id) else { return };
         if !std::mem::replace(&mut consumer.suspended, true) {
             tracing::info!(
@@ -162,18 +153,18 @@ impl State {
         self.shards_held_by(id).into_iter().for_each(|shard| self.revoke(id, shard));
         self.idle.remove(&id);
         let moved = self.assignment.detach(id);
-        self.reassigned(moved, now);
+        self.reassigned(moved);
     }
 
     /// Lets a suspended consumer receive records again.
-    pub(super) fn reinstate(&mut self, id: ConsumerId, now: Instant) {
+    pub(super) fn reinstate(&mut self, id: ConsumerId) {
         if self
             .consumers
             .get_mut(&id)
             .is_some_and(|consumer| !consumer.is_stopping() && std::mem::take(&mut consumer.suspended))
         {
             let moved = self.assignment.attach(id);
-            self.reassigned(moved, now);
+            self.reassigned(moved);
         }
     }
 }

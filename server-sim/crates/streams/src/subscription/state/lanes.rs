@@ -6,6 +6,7 @@
 use super::State;
 use super::attached::Attached;
 use crate::subscription::ConsumerId;
+use crate::subscription::key_order::KeyRule;
 use crate::subscription::lane_limit::LaneLimit;
 use hstream_store::ShardId;
 use hstreamdb_proto::workload::{Activity, Lanes};
@@ -32,7 +33,7 @@ impl State {
     fn crowding(&self, id: ConsumerId, consumer: &Attached) -> Option<Lanes> {
         let lanes = consumer.workload.backlog.filter(|lanes| match lanes {
             Lanes::Shards => !self.queue.shared,
-            Lanes::Keys => !self.queue.strict_order,
+            Lanes::Keys => matches!(self.key_rule(id), Some(KeyRule::Runs { .. })),
         })?;
         let is_full = match consumer.workload.activity {
             Activity::Crowded => self.with_room(id).is_none() || consumer.waiting.is_some(),
@@ -61,16 +62,14 @@ impl State {
             // Each reclaim sends records again, so it must at least halve the limit.
             let crowding = self.shards.iter().filter(|(shard, state)| {
                 self.is_receiver(**shard, id)
-                    && !self.stops.holds_keys_of(**shard)
                     && unstarted(**shard) > records
                     && state.lane_limit.as_ref().is_none_or(|limit| limit.records / 2 >= records)
             });
             for shard in crowding.map(|(shard, _)| *shard).collect::<Vec<_>>() {
                 let splits_batches = workload.call_records > 0;
-                let returning = Vec::new();
                 self.reclaim(
                     shard,
-                    LaneLimit { consumer: id, lanes, records, splits_batches, returning, is_refilling: true },
+                    LaneLimit { consumer: id, lanes, records, splits_batches, is_refilling: true },
                 );
             }
         }
@@ -78,7 +77,7 @@ impl State {
     }
 
     /// Sets a limit, and asks the consumers with a backlog for their unstarted records of the shard.
-    fn reclaim(&mut self, id: ShardId, mut limit: LaneLimit) {
+    fn reclaim(&mut self, id: ShardId, limit: LaneLimit) {
         let Some(shard) = self.shards.get_mut(&id) else { return };
         for (holder, _) in shard.window.loads().filter(|(_, load)| load.sent > 0) {
             if let Some(consumer) =
@@ -86,39 +85,27 @@ impl State {
             {
                 consumer.outbox.reclaim(id);
                 consumer.waiting.take_if(|(waiting, _)| *waiting == id);
-                limit.returning.push(holder);
+                shard.returning.push(holder);
             }
         }
         tracing::debug!(subscription = self.rules.subscription, shard = id, ?limit, "limiting a backlog");
         shard.lane_limit = Some(limit);
     }
 
-    /// Applies a shard's limit once its records have returned, and ends it with the backlog.
+    /// Notes the records that have returned, and ends a shard's limit with the backlog.
     pub(super) fn update_lane_limit(&mut self, id: ShardId) {
-        let Some(limit) = self.shards.get(&id).and_then(|shard| shard.lane_limit.as_ref()) else { return };
-        let applies = self.is_receiver(id, limit.consumer)
-            && self
-                .consumers
-                .get(&limit.consumer)
-                .is_some_and(|consumer| consumer.workload.backlog == Some(limit.lanes));
-        let receivers = if self.queue.shared { self.consumers.len() as u64 } else { 1 };
         let Some(shard) = self.shards.get_mut(&id) else { return };
-        let Some(limit) = &mut shard.lane_limit else { return };
-        let was_returning = !limit.returning.is_empty();
-        limit
+        shard
             .returning
             .retain(|holder| self.consumers.contains_key(holder) && shard.window.load_of(*holder).sent > 0);
-        if !limit.returning.is_empty() {
-            return;
-        }
+        let Some(limit) = shard.lane_limit.as_mut().filter(|_| shard.returning.is_empty()) else { return };
         let unstarted = shard.window.load_of(limit.consumer).sent;
         limit.is_refilling =
             unstarted <= limit.records / 2 || (limit.is_refilling && unstarted < limit.records);
-        let per_key =
-            (applies && limit.lanes == Lanes::Keys).then(|| limit.records.saturating_mul(receivers));
-        if (was_returning || !applies) && !self.queue.strict_order {
-            shard.unkeyed = shard.window.pace_keys(per_key);
+        let consumer = self.consumers.get(&limit.consumer);
+        let has_backlog = consumer.is_some_and(|consumer| consumer.workload.backlog == Some(limit.lanes));
+        if !has_backlog || self.assignment.owner(id) != Some(limit.consumer) {
+            shard.lane_limit = None;
         }
-        shard.lane_limit.take_if(|_| !applies);
     }
 }

@@ -9,6 +9,7 @@ mod crashes;
 mod failures;
 mod filling;
 mod handover;
+mod key_tracking;
 mod lanes;
 mod new_records;
 mod notices;
@@ -22,7 +23,6 @@ mod reports;
 mod retries;
 mod settling;
 mod status;
-mod stops;
 mod storage;
 mod temporary_shards;
 mod turns;
@@ -61,7 +61,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
-use stops::Stops;
 use tokio::time::Instant;
 use turns::Turns;
 
@@ -162,7 +161,6 @@ pub(super) struct State {
     recall_at: Instant,
     comparison: Comparison,
     claims: Claims,
-    stops: Stops,
     ready_shards: ReadyShards,
     /// The shards with due retries, in the order of their turns.
     retrying: VecDeque<ShardId>,
@@ -212,13 +210,12 @@ impl State {
             assignment: Assignment::new(starts.iter().map(|start| start.shard)),
             shards: BTreeMap::new(),
             consumers: BTreeMap::new(),
-            leases: Leases::restore(leases, incarnation, next_id, clock.instant),
+            leases: Leases::restore(leases, incarnation, queue.orders_in_consumers(), next_id, clock.instant),
             last_served: ConsumerId::NONE,
             idle: BTreeSet::new(),
             recall_at: clock.instant,
             comparison: Comparison::default(),
             claims: Claims::default(),
-            stops: Stops::default(),
             ready_shards: ReadyShards::default(),
             retrying: VecDeque::new(),
             parts: 0,
@@ -262,11 +259,11 @@ impl State {
         self.prepare_delivery_limit(rules.max_deliveries);
         // On other subscriptions, later records could overtake the recalled ones after a short pause.
         if rules.max_unacked == 0 && self.queue.shared {
-            self.shards.keys().for_each(|id| self.recall(*id, |_| true));
+            self.recall_all(|_| true);
         }
         self.shares.resize(rules.max_unacked);
         self.rules = rules;
-        self.reassigned(Vec::new(), now);
+        self.reassigned(Vec::new());
         self.consumers.values().for_each(|consumer| self.announce_rules(consumer));
     }
 
@@ -397,7 +394,6 @@ impl State {
             if let Some(job) = self.next_rejections(now) {
                 return job;
             }
-            self.update_stops();
             self.sent = false;
             let must_wait = self.consumers.is_empty() || self.rejections.is_behind();
             let job = if must_wait { Job::Wait(None) } else { self.find_job(now) };
@@ -438,7 +434,7 @@ impl State {
             }
             if self.sent || job.is_some() {
                 self.ready_shards.served(id);
-            } else if let Some(owner) = owner.filter(|owner| self.is_full(*owner, now)) {
+            } else if let Some(owner) = owner.filter(|owner| self.is_full(*owner)) {
                 full.add(owner);
                 // The waiting shard blocks its consumer's other shards, so it must be visited.
                 if let Some((first, _)) = self.consumers.get(&owner).and_then(|consumer| consumer.waiting) {

@@ -35,10 +35,10 @@ impl State {
         if !self.send_whole(id, now) {
             return None;
         }
-        if let Some(job) = self.release_due(id, now) {
+        if let Some(job) = self.release_due(id) {
             return Some(job);
         }
-        let (to, Room { messages, bytes, records }) = self.may_send(id, now)?;
+        let (to, Room { messages, bytes, records }) = self.may_send(id)?;
         if self.reads_keys(id) && !self.may_admit(id, to) {
             return None;
         }
@@ -81,32 +81,32 @@ impl State {
     }
 
     /// Returns the consumer for a shard's new records and its capacity, if any can be sent now.
-    fn may_send(&self, id: ShardId, now: Instant) -> Option<(ConsumerId, Room)> {
-        self.receiver_of_new(id, now).filter(|_| self.memory.has_room())
+    fn may_send(&self, id: ShardId) -> Option<(ConsumerId, Room)> {
+        self.receiver_of_new(id).filter(|_| self.memory.has_room())
     }
 
     /// Like [`State::may_send`], whatever the memory of the windows.
-    pub(super) fn receiver_of_new(&self, id: ShardId, now: Instant) -> Option<(ConsumerId, Room)> {
-        let (to, room) = self.capacity(id, now).filter(|(to, _)| !self.has_earlier_records(id, *to))?;
+    pub(super) fn receiver_of_new(&self, id: ShardId) -> Option<(ConsumerId, Room)> {
+        let (to, room) = self.capacity(id).filter(|(to, _)| !self.has_earlier_records(id, *to))?;
         let room = Some(Room { records: room.records.min(self.shares.free()), ..room })
             .filter(|room| room.records > 0)?;
         let first = self.consumers.get(&to)?.waiting.map(|(first, _)| first);
-        first.is_none_or(|first| first == id || !self.waits(first, to, now)).then_some((to, room))
+        first.is_none_or(|first| first == id || !self.waits(first, to)).then_some((to, room))
     }
 
     /// Returns whether a shard that waits for window space still blocks its owner's other shards.
-    fn waits(&self, id: ShardId, owner: ConsumerId, now: Instant) -> bool {
+    fn waits(&self, id: ShardId, owner: ConsumerId) -> bool {
         self.owner(id) == Some(owner)
             && self.shards.get(&id).is_some_and(|shard| shard.upcoming().is_some())
-            && !self.is_held_up(id, now)
+            && !self.is_held_up(id)
             && self.memory.has_room()
             && self.shares.free() > 0
     }
 
     /// Returns whether a consumer can accept no records, except from its waiting shard.
-    pub(super) fn is_full(&self, id: ConsumerId, now: Instant) -> bool {
+    pub(super) fn is_full(&self, id: ConsumerId) -> bool {
         let waiting = self.consumers.get(&id).and_then(|consumer| consumer.waiting);
-        self.with_room(id).is_none() || waiting.is_some_and(|(first, _)| self.waits(first, id, now))
+        self.with_room(id).is_none() || waiting.is_some_and(|(first, _)| self.waits(first, id))
     }
 
     /// Returns how many of the `records` of an oversized batch to send now, or `None` to wait for more `room`.
@@ -133,7 +133,7 @@ impl State {
     fn send_whole(&mut self, id: ShardId, now: Instant) -> bool {
         let mut messages = None;
         let mut records = self.shares.step();
-        while let Some((to, room)) = self.may_send(id, now) {
+        while let Some((to, room)) = self.may_send(id) {
             let left = messages.get_or_insert_with(|| self.share_of(id, room.messages));
             if *left == 0 || records == 0 {
                 return false;
@@ -168,7 +168,7 @@ impl State {
         self.sent = true;
         match delivery::whole(id, batch) {
             Ok(outgoing) => {
-                let delivery = self.push(to, outgoing, now);
+                let delivery = self.push(id, to, outgoing, now);
                 self.deliver(id, &NewRecords { lsn: batch.lsn, indexes: 0..batch.records }, delivery);
             }
             Err(reason) => tracing::error!(
@@ -245,10 +245,10 @@ impl State {
         let Some(first) = self.shards.get(&id).filter(|shard| is_next(shard)).map(Shard::begun) else {
             return;
         };
-        if !self.may_receive(id, to, now) {
+        if !self.may_receive(id, to) {
             return;
         }
-        let delivery = self.push(to, outgoing, now);
+        let delivery = self.push(id, to, outgoing, now);
         self.deliver(id, &NewRecords { lsn: records.lsn, indexes: first..records.indexes.end }, delivery);
         if let Some(shard) = self.shards.get_mut(&id) {
             shard.went_up_to(records.indexes.end);

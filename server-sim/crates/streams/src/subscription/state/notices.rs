@@ -54,7 +54,7 @@ impl State {
     /// Notifies the consumers that have been idle for [`IDLE_TIME`] for another reason than a lack of records.
     pub(in crate::subscription) fn explain_idleness(&mut self, now: Instant) {
         let is_idle = |consumer: &Attached| consumer.workload.activity == Activity::Idle;
-        let is_stuck = self.listeners().any(is_idle) && self.is_stuck(now);
+        let is_stuck = self.listeners().any(is_idle) && self.is_stuck();
         for (id, consumer) in &mut self.consumers {
             let notice = match self.queue.shared || self.assignment.owns(*id) {
                 true => is_stuck.then_some(LeaseDirective::Stuck),
@@ -73,9 +73,9 @@ impl State {
     }
 
     /// Whether records wait for more than a running handler or their own due time.
-    fn is_stuck(&self, now: Instant) -> bool {
+    fn is_stuck(&self) -> bool {
         let counts = self.counts();
-        let waits = self.waits_at(now);
+        let waits = self.current_waits();
         waits.has_fault()
             || counts.is_memory_full
             || counts.rejected > 0

@@ -39,8 +39,7 @@ fn search(records: impl Iterator<Item = (Part, JobState)>, wanted: JobState) -> 
 impl State {
     /// Returns the state of a record of a window.
     pub(super) fn state_of(&self, id: ShardId, record: Part) -> Option<RecordState> {
-        let (_, state) = self.shards.get(&id)?.window.among(record.lsn, record.indexes()).next()?;
-        Some(state)
+        self.shards.get(&id)?.window.state_of(record)
     }
 
     /// Returns the position before which all records of a shard are settled.

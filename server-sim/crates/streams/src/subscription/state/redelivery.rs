@@ -10,6 +10,7 @@ use crate::subscription::record_state::{NO_MESSAGE, RecordState, Stage};
 use hstream_store::{Lsn, ShardId};
 use hstreamdb_proto::directives::Directive;
 use hstreamdb_proto::leases::LeaseDirective;
+use hstreamdb_proto::management::NO_DELIVERY_LIMIT;
 use std::ops::Range;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -46,16 +47,16 @@ impl State {
             return None;
         }
         shard.retry_at = None;
-        shard.yields_until.take_if(|until| *until <= now);
         while let Some((lsn, indexes, state)) = self.shards.get(&id)?.window.first_due(now) {
             self.deadline_passed(id, lsn, indexes, state, now);
         }
         self.update_due(id, now);
         self.update_lane_limit(id);
+        self.update_key_order(id);
         let first_waiting = self.shards.get(&id)?.window.first_waiting();
-        self.retry_in_turn(id, now)
+        self.retry_in_turn(id)
             .or_else(|| {
-                first_waiting.and_then(|(queue, first)| self.plan_redelivery(id, queue, first, u64::MAX, now))
+                first_waiting.and_then(|(queue, first)| self.plan_redelivery(id, queue, first, u64::MAX))
             })
             .or_else(|| self.next_claimed_keys(id))
             .or_else(|| self.next_unkeyed(id))
@@ -83,9 +84,15 @@ impl State {
                 Some(now + self.rules.ack_timeout)
             }
             Stage::Started if is_silent && self.lease_decides(state.holder) => Some(now + MAX_SILENCE / 2),
+            // An earlier record of the key has not been acknowledged, so these run again after it.
+            Stage::Started if state.is_acknowledged => {
+                self.sent = true;
+                self.change_window(id, |window| {
+                    window.change(lsn, indexes, |_, _| Change::To(state.withdrawn(None)))
+                });
+                return;
+            }
             _ if state.has_run() => {
-                // Records that have waited for these may be due now.
-                self.sent |= self.stops.holds(id, state.holder);
                 let at = state.deadline.unwrap_or(now);
                 let reason = state.loss_reason(self.queue.job_queue).map(Into::into);
                 let failure =
@@ -119,26 +126,19 @@ impl State {
     }
 
     /// Selects up to `max` records of a queue that fit in one message, beginning at `from`.
-    pub(super) fn plan_redelivery(
-        &mut self,
-        id: ShardId,
-        queue: Queue,
-        from: Part,
-        max: u64,
-        now: Instant,
-    ) -> Option<Job> {
-        let (to, room) = self.capacity(id, now)?;
+    pub(super) fn plan_redelivery(&mut self, id: ShardId, queue: Queue, from: Part, max: u64) -> Option<Job> {
+        let (to, room) = self.capacity(id)?;
         self.turns.begin_job()?;
-        let max_deliveries = if self.consumers.get(&to)?.settings.kind.reports_starts() {
-            self.rules.max_deliveries
-        } else {
-            0
-        };
-        let excused = self.consumers.get(&to)?.workload.excused_failures;
+        let consumer = self.consumers.get(&to)?;
+        let is_divided = consumer.settings.kind.reports_starts();
+        let max_deliveries = self.rules.max_deliveries;
+        // Without a delivery limit, there is time to repeat a failed batch once as it was.
+        let has_limit = !matches!(max_deliveries, 0 | NO_DELIVERY_LIMIT);
+        let excused = consumer.workload.excused_failures.max(u64::from(!has_limit));
         let window = &mut self.shards.get_mut(&id)?.window;
         let (lsn, _, first) = window.queued(queue, from).next()?;
         let goes_with_first = |(of, _, state): &(Lsn, _, RecordState)| *of == lsn && state.goes_with(first);
-        if first.divided(1, max_deliveries, excused) != first {
+        if is_divided && first.divided(1, excused) != first {
             let failed: Vec<_> = window
                 .queued(queue, from)
                 .take_while(goes_with_first)
@@ -146,14 +146,12 @@ impl State {
                 .collect();
             let records = count(&failed);
             for indexes in failed {
-                window.change(lsn, indexes, |_, state| {
-                    Change::To(state.divided(records, max_deliveries, excused))
-                });
+                window.change(lsn, indexes, |_, state| Change::To(state.divided(records, excused)));
             }
         }
         let (_, _, state) = window.queued(queue, from).next()?;
-        let mut left =
-            state.portion(max_deliveries).min(u32::try_from(room.records.min(max)).unwrap_or(u32::MAX));
+        let portion = if is_divided { state.portion(max_deliveries) } else { u32::MAX };
+        let mut left = portion.min(u32::try_from(room.records.min(max)).unwrap_or(u32::MAX));
         let mut open: Vec<Range<u32>> = Vec::new();
         for (_, indexes, _) in
             window.queued(queue, from).take_while(|(of, _, other)| *of == lsn && other.goes_with(state))
@@ -218,7 +216,7 @@ impl State {
         let parts = plan.open.iter().flat_map(|indexes| shard.window.among(lsn, indexes.clone()));
         let unchanged: usize =
             parts.filter(|(_, now)| now.goes_with(state)).map(|(indexes, _)| indexes.len()).sum();
-        if unchanged != count(&plan.open) as usize || !self.may_receive(id, to, now) {
+        if unchanged != count(&plan.open) as usize || !self.may_receive(id, to) {
             return;
         }
         let records = outgoing.records();
@@ -237,7 +235,7 @@ impl State {
         if consumer.settings.kind.counts_deliveries() && (state.attempts > 0 || state.was_scheduled) {
             outgoing.add(Directive::Deliveries(state.attempts.saturating_add(1)).entry());
         }
-        let Some(delivery) = self.push(to, outgoing, now) else { return self.stats.not_resent(records) };
+        let Some(delivery) = self.push(id, to, outgoing, now) else { return self.stats.not_resent(records) };
         match plan.open.last().filter(|_| plan.is_retry()) {
             Some(last) => self.count_retries(id, to, records, Part { lsn, first: last.end }, now),
             None => self.count_others(to, records),

@@ -40,7 +40,7 @@ impl State {
     }
 
     /// Releases the records that were due before the shard's next batch was appended, under the rules for new records.
-    pub(super) fn release_due(&mut self, id: ShardId, now: Instant) -> Option<Job> {
+    pub(super) fn release_due(&mut self, id: ShardId) -> Option<Job> {
         let shard =
             self.shards.get(&id).filter(|shard| shard.has_due_records() && shard.unkeyed.is_none())?;
         let schedule = &shard.window.schedule;
@@ -51,7 +51,7 @@ impl State {
         } else {
             is_window_small.then_some(u64::MAX)?
         };
-        let (to, room) = self.receiver_of_new(id, now).filter(|_| schedule.has_due_before(time_ms))?;
+        let (to, room) = self.receiver_of_new(id).filter(|_| schedule.has_due_before(time_ms))?;
         let uses_keys = self.reads_keys(id);
         let count = match uses_keys {
             true => self.may_admit(id, to).then_some(MAX_ADMITTED.into())?,
@@ -63,13 +63,13 @@ impl State {
         let before = shard.first_new();
         for _ in 0..count {
             match shard.window.schedule.release(time_ms) {
-                Some((record, false)) => shard.window.join(record, before, uses_keys),
+                Some((record, false)) => shard.window.join(record, before),
                 Some((_, true)) => self.must_save = true,
                 None => break,
             }
         }
         shard.window.note_history(before.last_batch_before());
-        if self.queue.strict_order {
+        if self.queue.has_key_order() {
             shard.reordered_up_to = before.last_batch_before();
         }
         self.adopt_claims(id, &NewRecords { lsn: before.lsn, indexes: 0..before.first });

@@ -34,10 +34,9 @@ impl State {
             _ => None,
         });
         let receipt = receipt.max();
-        // A consumer with a lease resends unconfirmed reports. Under strict order, those from before a crash are void.
+        // A consumer with a lease resends unconfirmed reports.
         let applies = self.leases.get(id).is_none_or(|lease| {
-            receipt.is_none_or(|number| number > lease.applied)
-                && (lease.is_continued || !self.queue.strict_order)
+            receipt.is_none_or(|number| number > lease.applied) && self.accepts_outcomes(id)
         });
         self.note_claims(id, entries);
         let is_active = applies && self.apply_reports(id, entries, reason, now);
@@ -48,14 +47,14 @@ impl State {
         }
         for (directive, _) in leases::parse(entries) {
             match directive {
-                LeaseDirective::ByteCredit(_) => self.resume(id, now),
+                LeaseDirective::ByteCredit(_) => self.resume(id),
                 LeaseDirective::RedeliverOnLeaseEnd => self.leases.redeliver_at_end(id),
                 _ => {}
             }
             self.note_outlook(id, directive, now);
             outbox.grant(directive);
         }
-        self.update_workload(id, entries, now);
+        self.update_workload(id, entries);
         self.leases.renew(id, receipt.unwrap_or(0), now);
         if let Some(number) = receipt {
             outbox.receipt(number);
@@ -86,7 +85,7 @@ impl State {
                 self.note_start(id, directive == Directive::StartedAlone);
             }
             if directive == Directive::Ready {
-                self.reinstate(id, now);
+                self.reinstate(id);
                 self.idle.extend(self.kind_of(id).returns_revoked().then_some(id));
             }
             for run in runs_of(ids) {
@@ -121,11 +120,21 @@ impl State {
             }
         }
         for (directive, ids) in leases::parse(entries) {
-            let LeaseDirective::Postpone(delay_ms) = directive else { continue };
+            if !matches!(directive, LeaseDirective::Postpone(_) | LeaseDirective::Left) {
+                continue;
+            }
             for run in runs_of(ids) {
-                self.withdraw(id, run, Some(now + delay_of(delay_ms)));
+                if let LeaseDirective::Postpone(delay_ms) = directive {
+                    self.withdraw(id, run, Some(now + delay_of(delay_ms)));
+                    is_active = true;
+                    self.must_save = true;
+                } else {
+                    self.change_run(run, |_, current| match current.stage {
+                        Stage::Started if current.holder == id => Change::To(current.left()),
+                        _ => Change::Keep,
+                    });
+                }
                 self.note(run.shard_id);
-                (is_active, self.must_save) = (true, true);
             }
         }
         is_active

@@ -70,22 +70,22 @@ impl State {
     }
 
     /// Plans retries that precede the other records of a shard. They can be of any shard of the same consumer.
-    pub(super) fn retry_in_turn(&mut self, id: ShardId, now: Instant) -> Option<Job> {
+    pub(super) fn retry_in_turn(&mut self, id: ShardId) -> Option<Job> {
         self.retrying.front()?;
-        let (to, _) = self.capacity(id, now)?;
+        let (to, _) = self.capacity(id)?;
         if self.keeps_record_order(to) {
             let window = &self.shards.get(&id)?.window;
             let first_of = |queue| window.queue(queue).first().copied();
             let first = first_of(Queue::Retries)
                 .filter(|first| first_of(Queue::Others).is_none_or(|other| *first < other))?;
-            return self.plan_redelivery(id, Queue::Retries, first, u64::MAX, now);
+            return self.plan_redelivery(id, Queue::Retries, first, u64::MAX);
         }
         let allowance = Some(self.retry_allowance(to)).filter(|allowance| *allowance > 0)?;
         // Smaller batches would cost a batch handler more time, not less.
         let max = if self.consumers.get(&to)?.workload.call_records == 1 { allowance } else { u64::MAX };
         let can_send =
-            |other: &ShardId| self.owner(*other) == self.owner(id) && self.capacity(*other, now).is_some();
-        self.plan_retry(self.retrying.iter().position(can_send)?, max, now)
+            |other: &ShardId| self.owner(*other) == self.owner(id) && self.capacity(*other).is_some();
+        self.plan_retry(self.retrying.iter().position(can_send)?, max)
     }
 
     /// Plans retries beyond their share. Call this when there is nothing else to send.
@@ -94,14 +94,14 @@ impl State {
         self.consumers.keys().find_map(|id| self.with_room(*id))?;
         let mut unstarted = BTreeMap::new();
         let (position, max) = self.retrying.iter().enumerate().find_map(|(position, id)| {
-            let (to, _) = self.capacity(*id, now)?;
+            let (to, _) = self.capacity(*id)?;
             if !self.paces_retries(*id, to) {
                 return Some((position, u64::MAX));
             }
             let count = || self.shards.values().map(|shard| shard.window.load_of(to).sent).sum::<u64>();
             Some((position, self.spare_room(to, *unstarted.entry(to).or_insert_with(count), now)?))
         })?;
-        self.plan_retry(position, max, now)
+        self.plan_retry(position, max)
     }
 
     /// Returns whether a shard's retries would queue in a consumer, ahead of the records that are appended next. On a
@@ -130,10 +130,10 @@ impl State {
     }
 
     /// Plans the next retries of the shard at `position` in `retrying`. Shards take turns, and so do their records.
-    fn plan_retry(&mut self, position: usize, max: u64, now: Instant) -> Option<Job> {
+    fn plan_retry(&mut self, position: usize, max: u64) -> Option<Job> {
         let id = *self.retrying.get(position)?;
         let first = self.shards.get_mut(&id)?.next_retry()?;
-        let job = self.plan_redelivery(id, Queue::Retries, first, max, now)?;
+        let job = self.plan_redelivery(id, Queue::Retries, first, max)?;
         self.retrying.remove(position);
         self.retrying.push_back(id);
         Some(job)

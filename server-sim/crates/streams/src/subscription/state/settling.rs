@@ -3,6 +3,7 @@
 use super::State;
 use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::Change;
+use crate::subscription::key_order::KeyRule;
 use crate::subscription::part::Part;
 use crate::subscription::record_state::{RecordState, Stage};
 use hstream_store::{Lsn, ShardId};
@@ -17,6 +18,8 @@ pub(in crate::subscription) struct Sender {
     pub(in crate::subscription) is_informed: bool,
     /// Its call, if it has a lease.
     pub(in crate::subscription) with_lease: Option<ConsumerId>,
+    /// Whether they are for the records of an earlier call with a record limit.
+    pub(in crate::subscription) follows_fetch: bool,
 }
 
 impl State {
@@ -25,20 +28,25 @@ impl State {
     /// If the sender is informed, acknowledgements of undelivered records are kept, and applied when delivery reaches
     /// them.
     pub(in crate::subscription) fn ack(&mut self, ids: &[RecordId], sender: Sender) -> bool {
-        let fenced = sender.with_lease.filter(|_| self.queue.strict_order);
-        if fenced.is_some_and(|id| !self.is_continued(id) || !self.consumers.contains_key(&id)) {
+        let fenced = sender.with_lease.filter(|id| self.is_fenced(*id));
+        if fenced.is_some_and(|id| !self.accepts_outcomes(id) || !self.consumers.contains_key(&id)) {
             return false;
         }
+        let keeps_key_order = fenced.is_some_and(|id| self.keeps_key_order(id));
+        let may_be_early = sender.is_informed && (fenced.is_none() || keeps_key_order);
         let mut changed = 0;
         for runs in id_runs::runs(ids).chunk_by(|one, next| one.shard_id == next.shard_id) {
             let Some(id) = runs.first().map(|run| run.shard_id) else { continue };
             for &run in runs {
-                changed += self.change_run(run, |state, current| match fenced {
-                    Some(sender) if !state.may_settle(sender, run, current) => Change::Keep,
-                    _ => Change::Settle,
-                });
-                let Some(shard) = self.shards.get_mut(&id).filter(|_| sender.is_informed && fenced.is_none())
-                else {
+                changed += if (keeps_key_order || sender.follows_fetch) && self.has_key_runs(id) {
+                    self.ack_in_turn(run, fenced)
+                } else {
+                    self.change_run(run, |state, current| match fenced {
+                        Some(sender) if !state.may_settle(sender, run, current) => Change::Keep,
+                        _ => Change::Settle,
+                    })
+                };
+                let Some(shard) = self.shards.get_mut(&id).filter(|_| may_be_early) else {
                     continue;
                 };
                 shard.window.schedule.ack(run.batch_id, run.first..run.last.saturating_add(1));
@@ -53,7 +61,41 @@ impl State {
         changed > 0
     }
 
-    /// Returns whether a consumer with a lease may settle records under strict order.
+    /// Returns whether a shard knows the keys of its records, and several of one key can be on their way.
+    fn has_key_runs(&self, id: ShardId) -> bool {
+        let Some(shard) = self.shards.get(&id).filter(|shard| shard.unkeyed.is_none()) else { return false };
+        shard.window.key_order().is_some_and(|order| order.rule != KeyRule::Single)
+    }
+
+    /// Acknowledges records as far as no earlier record of their keys has run or will run after them. Returns the
+    /// number of changed records.
+    ///
+    /// A consumer with a lease sends the acknowledgements of the records that it holds in the order of their keys.
+    fn ack_in_turn(&mut self, run: Run, with_lease: Option<ConsumerId>) -> u64 {
+        let mut changed = 0;
+        if let Some(sender) = with_lease {
+            changed += self.change_run(run, |state, current| {
+                let settles = current.stage.is_held() && state.may_settle(sender, run, current);
+                if settles { Change::Settle } else { Change::Keep }
+            });
+        }
+        let Some(shard) = self.shards.get_mut(&run.shard_id) else { return changed };
+        let has_successor =
+            with_lease.is_some() && shard.last_receiver.is_some_and(|last| Some(last) != with_lease);
+        let parts = shard.window.among(run.batch_id, run.first..run.last.saturating_add(1));
+        let parts = parts.filter(|(_, state)| with_lease.is_none() || !state.stage.is_held());
+        for first in parts.flat_map(|(indexes, _)| indexes).collect::<Vec<_>>() {
+            let record = Part { lsn: run.batch_id, first };
+            let has_key = shard.window.key_order().is_some_and(|order| order.key_of(record).is_some());
+            if !has_key || !has_successor {
+                changed += shard.window.ack_in_turn(record);
+            }
+        }
+        self.account(run.shard_id);
+        changed
+    }
+
+    /// Returns whether a [fenced](State::is_fenced) consumer may settle records.
     ///
     /// A late outcome must not release the next record of a key while another consumer has this one, or while an
     /// earlier one is going to run again.

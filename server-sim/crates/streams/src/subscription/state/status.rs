@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 /// The keys and delays that a status examines in all shards together. It holds the lock meanwhile.
 const MAX_EXAMINED: usize = 50_000;
-/// The most started records whose keys a status reads to find the cause of a backlog.
-const MAX_RUNNING_CANDIDATES: usize = 32;
+/// The failed keys of a shard that the counters examine to find one that holds back records.
+const MAX_COUNTED_KEYS: usize = 1000;
 
 impl State {
     /// Returns the counters. The time does not depend on the number of records.
@@ -21,7 +21,12 @@ impl State {
         let records_in =
             |stage| self.shards.values().map(|shard| shard.window.records_in(stage)).sum::<u64>();
         let awaits_room = self.consumers.values().any(|consumer| consumer.waiting.is_some());
+        let stalls = self.shards.iter().filter_map(|(id, shard)| {
+            let stall = shard.window.key_order()?.longest_stall(MAX_COUNTED_KEYS)?;
+            Some((stall.since.elapsed(), stall.record.id(*id)))
+        });
         WindowCounts {
+            longest_stall: stalls.max(),
             in_flight: records_in(Stage::Sent) + records_in(Stage::Started),
             delayed: self.delayed,
             held_back: records_in(Stage::Blocked),
@@ -40,7 +45,7 @@ impl State {
             consumers_without_shard: self.consumers_without_shard(),
             awaits_former: self.leases.awaits_former()
                 && self.shards.values().any(|shard| shard.has_former_holders),
-            waits: self.waits_at(now),
+            waits: self.current_waits(),
             crashing: self
                 .crashing_record()
                 .and_then(|(id, record, workers)| Some((self.as_blocker(id, record, 0, now)?, workers))),
@@ -117,21 +122,17 @@ impl State {
             let (lsn, indexes, _) = shard.window.parts_from(Part::default()).next()?;
             Some((Part { lsn, first: indexes.start }, 0))
         };
-        let is_blocking = |(_, held_back): &(Part, u64)| *held_back > 0;
-        let (record, held_back) =
-            shard.window.key_order().most_blocking(limit).filter(is_blocking).or_else(oldest)?;
-        let mut blocker = self.as_blocker(id, record, held_back, now)?;
-        if shard.window.key_order().is_paced() {
-            let parts = shard.window.parts_from(Part::default()).take(limit);
-            blocker.started_earlier = parts
-                .filter(|(.., state)| state.stage == Stage::Started)
-                .flat_map(|(lsn, indexes, _)| indexes.map(move |first| Part { lsn, first }))
-                .take_while(|started| *started < record)
-                .take(MAX_RUNNING_CANDIDATES)
-                .filter_map(|started| self.as_blocker(id, started, held_back, now))
-                .collect();
+        let order = shard.window.key_order();
+        if let Some(stall) = order.and_then(|order| order.longest_stall(limit)) {
+            let blocker = self.as_blocker(id, stall.record, stall.held_back, now)?;
+            return Some(Blocker {
+                stalled_for: Some(now.saturating_duration_since(stall.since)),
+                ..blocker
+            });
         }
-        Some(blocker)
+        let most_blocking = order.and_then(|order| order.most_blocking(limit));
+        let (record, held_back) = most_blocking.filter(|(_, held_back)| *held_back > 0).or_else(oldest)?;
+        self.as_blocker(id, record, held_back, now)
     }
 
     fn as_blocker(&self, id: ShardId, record: Part, held_back: u64, now: Instant) -> Option<Blocker> {
@@ -146,7 +147,8 @@ impl State {
             consumer: self.consumers.get(&state.holder).map(|consumer| consumer.settings.name.clone()),
             due_ms: state.deadline.map(|due| self.clock.ms_at(due)),
             held_back,
-            started_earlier: Vec::new(),
+            stalled_for: None,
+            last_error: self.open_job(id, record, 0, now).and_then(|job| job.last_error).map(str::to_owned),
         })
     }
 }

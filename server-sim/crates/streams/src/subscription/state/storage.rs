@@ -1,6 +1,9 @@
 //! Restores the state from the store, and selects what has to be stored.
 
 use super::State;
+use super::key_tracking::begin_tracking;
+use crate::subscription::ConsumerId;
+use crate::subscription::key_order::{KeyOrder, KeyRule};
 use crate::subscription::leases::StoredLeases;
 use crate::subscription::part::{AckedAhead, Part};
 use crate::subscription::record_state::{RecordState, Stage};
@@ -54,15 +57,16 @@ impl State {
         let mut shard = Shard::new(done, checkpoint);
         shard.has_former_holders = self.queue.strict_order || self.leases.follows_crash();
         shard.saved_list = scheduled.list;
+        // A shard that is not shared reads its keys when it has an owner, and only if it needs them.
+        let tracks_keys = self.queue.shared && self.queue.strict_order;
         if let Some(Snapshot { end, open, schedule }) = snapshot.and_then(|snapshot| snapshot.after(done)) {
-            shard.unkeyed = open.first().map(|open| open.lsn).filter(|_| self.queue.strict_order);
             shard.saved_parts = open.len();
             for OpenRecords { lsn, indexes, attempts, due_ms, rejected, joined } in open {
                 let due = self.clock.instant_at(due_ms);
                 let stage = match (&rejected, due) {
                     (Some(_), _) => Stage::Rejected,
                     (None, Some(_)) => Stage::Delayed,
-                    (None, None) if self.queue.strict_order => Stage::Blocked,
+                    (None, None) if tracks_keys => Stage::Blocked,
                     (None, None) => Stage::Waiting,
                 };
                 if let Some(reason) = rejected {
@@ -77,7 +81,8 @@ impl State {
                 shard.window.pass(lsn - 1);
                 if let Some(place) = joined {
                     shard.window.set_place(Part { lsn, first: indexes.start }, place);
-                    shard.reordered_up_to = if self.queue.strict_order { end.last_batch_before() } else { 0 };
+                    shard.reordered_up_to =
+                        if self.queue.has_key_order() { end.last_batch_before() } else { 0 };
                 }
                 shard.window.insert(
                     lsn,
@@ -91,6 +96,9 @@ impl State {
             shard.resume_at(end);
             shard.window.note_history(end.last_batch_before());
             (shard.saved_version, shard.saved_committed) = (shard.window.version(), shard.window.committed());
+        }
+        if tracks_keys {
+            begin_tracking(&mut shard, KeyOrder::new(KeyRule::Single, true));
         }
         let first_new = shard.first_new();
         acked.into_iter().for_each(|(lsn, records)| self.early.restore(id, lsn, records));
@@ -195,8 +203,19 @@ impl State {
 
     /// Returns whether a consumer may be waiting for its lease to be stored.
     pub(in crate::subscription) fn awaits_saved_leases(&self) -> bool {
-        self.queue.strict_order
-            && self.consumers.keys().any(|id| self.leases.get(*id).is_some_and(|lease| !lease.is_stored))
+        self.consumers.keys().any(|id| self.awaits_saved_lease(*id))
+    }
+
+    /// Returns whether a consumer gets no records, because the next owner would not wait for it.
+    ///
+    /// Only strict order waits for a store that fails. Otherwise a full or broken disk could not be drained.
+    pub(super) fn awaits_saved_lease(&self, id: ConsumerId) -> bool {
+        let Some(lease) = self.leases.get(id).filter(|lease| !lease.is_stored) else { return false };
+        self.queue.strict_order || (lease.keeps_key_order && !self.leases.is_unwritable)
+    }
+
+    pub(in crate::subscription) fn note_failed_save(&mut self) {
+        self.leases.is_unwritable = true;
     }
 
     /// Returns the leases if they have to be stored. Store them after the snapshots.

@@ -4,14 +4,14 @@ use super::State;
 use super::attached::Attached;
 use crate::subscription::ConsumerId;
 use crate::subscription::ack_window::Load;
+use crate::subscription::key_order::KeyOrder;
 use crate::subscription::status::{Cause, Waits};
 use hstreamdb_proto::workload::Activity;
 use std::collections::{BTreeMap, BTreeSet};
-use tokio::time::Instant;
 
 impl State {
     /// The time depends on the numbers of shards and consumers, but not of records.
-    pub(super) fn waits_at(&self, now: Instant) -> Waits {
+    pub(super) fn current_waits(&self) -> Waits {
         let mut waits = Waits::default();
         let mut loads = BTreeMap::<ConsumerId, Load>::new();
         for (holder, load) in self.shards.values().flat_map(|shard| shard.window.loads()) {
@@ -34,11 +34,12 @@ impl State {
                 waits.add(Cause::Skipped, name, 0);
             }
         }
-        let occupied = self.shards.values().map(|shard| shard.window.occupied_keys());
+        let occupied =
+            self.shards.values().filter_map(|shard| shard.window.key_order()).map(KeyOrder::occupied_keys);
         occupied.filter(|keys| *keys > 0).for_each(|keys| waits.add(Cause::OccupiedKeys, None, keys));
         loads.values().for_each(|load| waits.add(Cause::Departed, None, load.sent + load.started));
         if self.has_consumers() && !owners.is_empty() {
-            self.add_server_waits(&mut waits, now);
+            self.add_server_waits(&mut waits);
         }
         waits
     }
@@ -60,18 +61,14 @@ impl State {
         })
     }
 
-    fn add_server_waits(&self, waits: &mut Waits, now: Instant) {
-        let mut held_shards = BTreeMap::<&str, u64>::new();
+    fn add_server_waits(&self, waits: &mut Waits) {
         for (id, shard) in self.ready_shards.with_data().filter_map(|id| Some((id, self.shards.get(&id)?))) {
             if shard.retry_at.is_some() {
                 waits.add(Cause::ReadFailed, None, 1);
-            } else if let Some(holder) = self.stops.holder_of(id).and_then(|id| self.consumers.get(&id)) {
-                *held_shards.entry(&holder.settings.name).or_default() += 1;
-            } else if self.is_held_up(id, now) && !(shard.has_former_holders && self.leases.awaits_former()) {
+            } else if self.is_held_up(id) && !(shard.has_former_holders && self.leases.awaits_former()) {
                 waits.add(Cause::Handover, None, 0);
             }
         }
-        held_shards.into_iter().for_each(|(name, shards)| waits.add(Cause::StopOrder, Some(name), shards));
         if self.rejections.is_behind() {
             waits.add(Cause::DeadLettersBehind, None, 0);
         }

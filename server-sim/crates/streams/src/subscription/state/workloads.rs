@@ -4,11 +4,10 @@ use super::State;
 use super::retries::failure_cost;
 use crate::subscription::ConsumerId;
 use hstreamdb_proto::api::RecordId;
-use tokio::time::Instant;
 
 impl State {
     /// Updates the workload of a consumer with a lease. One that begins to stop keeps only its started records.
-    pub(super) fn update_workload(&mut self, id: ConsumerId, entries: &[RecordId], now: Instant) {
+    pub(super) fn update_workload(&mut self, id: ConsumerId, entries: &[RecordId]) {
         let consumer = self.consumers.get_mut(&id);
         let Some(consumer) = consumer.filter(|consumer| consumer.settings.kind.returns_revoked()) else {
             return;
@@ -21,7 +20,7 @@ impl State {
             consumer.retry_debt *= earlier_cost / failure_cost(&consumer.workload);
         }
         if consumer.is_stopping() && !was_stopping {
-            self.begin_stop(id, now);
+            self.begin_stop(id);
         }
     }
 }

@@ -32,6 +32,7 @@ use hstreamdb_proto::management as wire;
 use prost::Message as _;
 use std::cmp::Reverse;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::time::Instant;
 
 /// Maximum length of a key or a consumer name in a status.
@@ -43,7 +44,7 @@ const NO_SPACE: &str = "the store is full; trim or delete streams, or give it mo
 /// The circumstances of a request for a status.
 #[derive(Debug, Clone, Copy)]
 pub struct StatusRequest {
-    /// Whether the caller may see record keys.
+    /// Whether the caller may see the keys and errors of records.
     pub may_read: bool,
     /// Whether another node owns the subscription and has not answered.
     pub is_owner_missing: bool,
@@ -65,6 +66,8 @@ pub struct WindowCounts {
     pub is_window_full: bool,
     /// Whether the memory limit stops the reading of further records.
     pub is_memory_full: bool,
+    /// The longest time for which a failed record has held back its key, and that record.
+    pub longest_stall: Option<(Duration, RecordId)>,
 }
 
 /// The part of a status that comes from the ack windows.
@@ -97,7 +100,7 @@ impl WindowStatus {
     }
 }
 
-/// The record of a shard that holds back the most others, or else its oldest one.
+/// The record of a shard that has stalled its key longest, or holds back the most others, or else its oldest one.
 #[derive(Debug, Clone)]
 pub(super) struct Blocker {
     pub(super) shard: ShardId,
@@ -107,9 +110,9 @@ pub(super) struct Blocker {
     pub(super) consumer: Option<String>,
     pub(super) due_ms: Option<u64>,
     pub(super) held_back: u64,
-    /// If the keys are paced, the window lacks those of started records. The first of these with the same key is the
-    /// cause.
-    pub(super) started_earlier: Vec<Blocker>,
+    /// The time since its first failure, if it holds back others.
+    pub(super) stalled_for: Option<Duration>,
+    pub(super) last_error: Option<String>,
 }
 
 impl Blocker {
@@ -131,6 +134,8 @@ impl Blocker {
             consumer: self.consumer.map(shortened),
             due_ms: self.due_ms.map(signed),
             held_back_records: self.held_back,
+            stalled_ms: self.stalled_for.map(|time| time.as_millis() as u64),
+            last_error: self.last_error,
         }
     }
 }
@@ -161,12 +166,10 @@ impl Subscriptions {
         let expiring = self.first_expiring(&definition, longest_waits).await;
         let rank = |blocker: &Blocker| {
             let lag = lags.iter().find(|lag| lag.value.shard == blocker.shard);
-            (Reverse(blocker.held_back), lag.and_then(|lag| lag.value.lag.oldest_ms).unwrap_or(u64::MAX))
+            let oldest_ms = lag.and_then(|lag| lag.value.lag.oldest_ms).unwrap_or(u64::MAX);
+            (Reverse(blocker.stalled_for), Reverse(blocker.held_back), oldest_ms)
         };
-        let blocker = match blockers.into_iter().min_by_key(rank) {
-            Some(blocker) => Some(self.started_blocker(&blocker).await.unwrap_or(blocker)),
-            None => None,
-        };
+        let blocker = blockers.into_iter().min_by_key(rank);
         let (crashing, lost_workers) = window.crashing.unzip();
         let dead_letters = self.count_dead_letters(&definition).await?;
         let lag = MeasuredLag::of(lags.iter().map(|lag| lag.value.lag.records).sum::<u64>(), &lags);
@@ -232,6 +235,12 @@ impl Subscriptions {
         running.collect()
     }
 
+    /// Returns whether a failed record holds back its key in a subscription that runs on this node, without I/O.
+    pub fn has_stalled_key(&self, id: &str) -> bool {
+        let live = self.entry(id).ok().and_then(|entry| entry.live());
+        live.is_some_and(|live| live.state().counts().longest_stall.is_some())
+    }
+
     fn lacks_dead_letter_space(&self, definition: &Definition) -> bool {
         let stream =
             definition.policy.dead_letter.as_ref().and_then(|chosen| self.streams.by_name(&chosen.name));
@@ -239,48 +248,29 @@ impl Subscriptions {
         room.is_some_and(|room| room < DEAD_LETTER_ROOM_BYTES)
     }
 
-    /// Converts a record, with its key if the caller may see that.
+    /// Converts a record, with its key and its error if the caller may see that.
     async fn described(
         &self,
         record: Option<Blocker>,
         request: StatusRequest,
     ) -> Option<wire::BlockingRecord> {
-        let record = record?;
+        let mut record = record?;
+        if !request.may_read {
+            record.last_error = None;
+        }
         let key = if request.may_read { self.key_of(record.shard, record.record).await } else { None };
         Some(record.into_wire(key))
     }
 
-    /// Returns the started record for which a blocker waits itself.
-    async fn started_blocker(&self, blocker: &Blocker) -> Option<Blocker> {
-        blocker.started_earlier.first()?;
-        let key = self.key_of(blocker.shard, blocker.record).await?;
-        for of_batch in blocker.started_earlier.chunk_by(|a, b| a.record.lsn == b.record.lsn) {
-            let records = of_batch.iter().map(|started| started.record).collect();
-            let keys = self.keys_of(blocker.shard, records).await.unwrap_or_default();
-            if let Some(position) = keys.iter().position(|other| *other == key) {
-                return of_batch.get(position).cloned();
-            }
-        }
-        None
-    }
-
+    /// Returns `None` if the record is gone or cannot be decoded.
     async fn key_of(&self, shard: ShardId, record: Part) -> Option<String> {
-        self.keys_of(shard, vec![record]).await?.pop()
-    }
-
-    /// Reads the keys of records of one batch. Returns `None` if one is gone or cannot be decoded.
-    async fn keys_of(&self, shard: ShardId, records: Vec<Part>) -> Option<Vec<String>> {
-        let lsn = records.first()?.lsn;
+        let lsn = record.lsn;
         let limits = ReadLimits { max_batches: 1, max_bytes: 1 << 20 };
         let chunk = self.log.read(shard, lsn, limits).await.ok()?;
         let decode = move || {
             let batch = Unpacked::open(chunk.batches.first().filter(|batch| batch.lsn == lsn)?).ok()?;
-            let key = |record: &Part| {
-                let decoded =
-                    HStreamRecord::decode(batch.records().get(record.first as usize)?.clone()).ok()?;
-                Some(decoded.header.unwrap_or_default().key)
-            };
-            records.iter().map(key).collect::<Option<Vec<_>>>()
+            let decoded = HStreamRecord::decode(batch.records().get(record.first as usize)?.clone()).ok()?;
+            Some(decoded.header.unwrap_or_default().key)
         };
         tokio::task::spawn_blocking(decode).await.ok()?
     }

@@ -83,7 +83,7 @@ pub(super) fn explain(
     {
         let text = format!(
             "No shard is left for {} of {} consumers; to use them all, stop them and alter the subscription \
-             to shared with strict_order, which keeps its acknowledgements and the order of each key.",
+             to shared with the order key, which keeps its acknowledgements and the order of each key.",
             status.consumers_without_shard, status.consumers
         );
         reasons.push(("consumers_without_shard", text));
@@ -141,11 +141,13 @@ fn blocked_key(record: &BlockingRecord, now_ms: i64) -> String {
     // The debug format escapes control characters.
     let key = record.key.as_ref().map_or("its key".to_owned(), |key| format!("key {key:?}"));
     let state = state_of(record, now_ms);
+    let error = record.last_error.as_ref().map(|error| format!(" Its last error is {error:?}."));
     format!(
-        "Record {} holds back {} of {key}; it has had {} and {state}.",
+        "Record {} holds back {} of {key}; it has had {} and {state}.{}",
         record.record_id.unwrap_or_default(),
         counted(record.held_back_records, "record"),
         counted(record.attempts.into(), "attempt"),
+        error.unwrap_or_default(),
     )
 }
 

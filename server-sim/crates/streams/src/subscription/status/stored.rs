@@ -3,7 +3,7 @@
 use super::{Blocker, ReadBudget, WindowStatus};
 use crate::error::Result;
 use crate::subscription::definition::Definition;
-use crate::subscription::key_order::{self, KeyHash, KeyOrder};
+use crate::subscription::key_order::{self, KeyHash, NO_KEY};
 use crate::subscription::live::read_checkpoints;
 use crate::subscription::part::Part;
 use crate::subscription::record_state::{Stage, failing_attempts};
@@ -12,6 +12,8 @@ use crate::subscription::schedule::{ListHead, Rank};
 use crate::subscription::snapshot::{OpenRecords, Snapshot};
 use hstream_records::decoder::Unpacked;
 use hstream_store::{ShardId, StoredBatch, now_ms};
+use std::cmp::Reverse;
+use std::collections::HashMap;
 
 /// The keys of a shard's open records, as far as they were read.
 #[derive(Debug, Default)]
@@ -42,6 +44,10 @@ impl Keyed {
 
 fn is_untried(records: &OpenRecords) -> bool {
     records.attempts == 0 && records.due_ms == 0 && records.rejected.is_none()
+}
+
+fn is_delayed(records: &OpenRecords) -> bool {
+    records.due_ms > 0 || records.rejected.is_some()
 }
 
 fn stage_of(records: &OpenRecords, now_ms: u64) -> Stage {
@@ -103,9 +109,11 @@ impl Subscriptions {
                     _ => {}
                 }
             }
-            let most_blocking = match queue.strict_order {
-                true => self.examine_keys(shard, &open, &mut budget, &mut status).await?,
-                false => None,
+            let holds_back = queue.has_key_order() && (queue.shared || open.iter().any(is_delayed));
+            let most_blocking = if holds_back {
+                self.examine_keys(shard, &open, queue.shared, &mut budget, &mut status).await?
+            } else {
+                None
             };
             let oldest = open.first().map(|records| (records.start(), 0));
             let Some((record, held_back)) = most_blocking.or(oldest) else { continue };
@@ -123,7 +131,8 @@ impl Subscriptions {
                     consumer: None,
                     due_ms,
                     held_back,
-                    started_earlier: Vec::new(),
+                    stalled_for: None,
+                    last_error: None,
                 }
             }));
         }
@@ -136,6 +145,7 @@ impl Subscriptions {
         &self,
         shard: ShardId,
         mut open: &[OpenRecords],
+        is_shared: bool,
         budget: &mut ReadBudget,
         status: &mut WindowStatus,
     ) -> Result<Option<(Part, u64)>> {
@@ -154,12 +164,18 @@ impl Subscriptions {
         let unread =
             open.iter().filter(|records| is_untried(records)).map(|records| records.indexes.len() as u64);
         status.counts.held_back += unread.sum::<u64>();
-        let mut order = KeyOrder::default();
         keyed.records.sort_unstable();
+        // The first record of each key that holds back the later ones, and their number.
+        let mut firsts = HashMap::<KeyHash, (Part, u64)>::new();
         for ((_, rank), key, is_untried) in keyed.records {
-            status.counts.held_back += u64::from(!order.push(rank.record, key) && is_untried);
+            if let Some((_, held_back)) = firsts.get_mut(&key) {
+                *held_back += 1;
+                status.counts.held_back += u64::from(is_untried);
+            } else if is_shared || (!is_untried && key != NO_KEY) {
+                firsts.insert(key, (rank.record, 0));
+            }
         }
         status.is_estimate |= !open.is_empty();
-        Ok(order.most_blocking(usize::MAX))
+        Ok(firsts.into_values().min_by_key(|(record, held_back)| (Reverse(*held_back), *record)))
     }
 }

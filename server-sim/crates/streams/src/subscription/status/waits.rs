@@ -15,7 +15,6 @@ pub(in crate::subscription) enum Cause {
     Stalled,
     Paused,
     Stopping,
-    StopOrder,
     Handover,
     Retries,
     HandlerOrder,
@@ -42,10 +41,6 @@ pub(in crate::subscription) struct Waits {
 
 impl Waits {
     pub(in crate::subscription) fn add(&mut self, cause: Cause, consumer: Option<&str>, amount: u64) {
-        // The two are one reason, and the sentence about the stop says more.
-        if cause == Cause::StopOrder {
-            self.by_cause.remove(&Cause::Handover);
-        }
         let wait = self.by_cause.entry(cause).or_default();
         wait.amount = wait.amount.saturating_add(amount);
         if let Some(name) = consumer {
@@ -108,7 +103,7 @@ impl Wait {
             Cause::OccupiedKeys => (
                 "keys_occupied",
                 format!(
-                    "Calls from before a stop, a crash or a lost session still occupy {}.",
+                    "Calls from before a crash or a lost session still occupy {}.",
                     counted(amount, "key")
                 ),
             ),
@@ -120,13 +115,6 @@ impl Wait {
             }
             Cause::Paused => ("consumers_paused", format!("Delivery is paused in {who}, with {unstarted}.")),
             Cause::Stopping => ("consumers_stopping", format!("A stop is in progress in {who}.")),
-            Cause::StopOrder => (
-                "handover",
-                format!(
-                    "Records of {} wait for earlier ones in the stopping {who}.",
-                    counted(amount, "shard")
-                ),
-            ),
             Cause::Handover => (
                 "handover",
                 "Records wait for a consumer to reconnect, or to give up earlier ones.".to_owned(),

@@ -26,7 +26,7 @@ use hstream_store::{Expect, FIRST_LSN, NewBatch, ReadLimits, StoreError};
 use std::collections::BTreeMap;
 use tokio::task::JoinHandle;
 
-const UPSTREAM: Sender = Sender { is_informed: false, with_lease: None };
+const UPSTREAM: Sender = Sender { is_informed: false, with_lease: None, follows_fetch: false };
 
 async fn open_store() -> EmbeddedStore {
     let disk = Arc::new(FaultDisk::new()) as Arc<dyn Disk>;

@@ -12,6 +12,7 @@ const BACKOFF: QueueSettings = QueueSettings {
     backoff_base_ms: 60_000,
     backoff_max_ms: 0,
     strict_order: false,
+    unordered: false,
     shared: false,
     job_queue: false,
     backoff_on_lost_worker: false,

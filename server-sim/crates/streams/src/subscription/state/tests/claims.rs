@@ -39,7 +39,7 @@ fn a_key_waits_for_its_running_call_and_then_repeats_from_its_first_unsaved_reco
     let (mut sim, slow, other) = crashed();
     sim.pass(2 * TIMEOUT, &[slow, other]);
     assert_eq!(sim.receive(other), []);
-    assert!(sim.state.waits_at(sim.now).reasons().any(|(reason, _)| reason == "keys_occupied"));
+    assert!(sim.state.current_waits().reasons().any(|(reason, _)| reason == "keys_occupied"));
     sim.send(slow, &naming(LeaseDirective::Vacated.entry(), &record(2)));
     for lsn in 1..=3 {
         assert_eq!(sim.receive(other), [record(lsn)]);

@@ -1,7 +1,6 @@
 //! Tests of consumers that attach, leave and take over shards.
 
 use super::*;
-use crate::subscription::state::handover::HANDOVER_TIMEOUT;
 
 #[test]
 fn a_departed_consumers_batches_go_to_the_next_one() {
@@ -100,36 +99,18 @@ fn batches_returned_by_successive_consumers_stay_in_order() {
 }
 
 #[test]
-fn moved_shard_waits_briefly_for_the_acks_of_its_previous_consumer() {
-    let moved = |sim: &mut Sim| {
-        let a = sim.attach("a");
-        sim.append(2, 2);
-        assert_eq!(sim.drain(a), [(2, 1, vec![0, 1])]);
-        let b = sim.attach("b");
-        assert_eq!(sim.state.assignment.owner(2), Some(b));
-        sim.append(2, 1);
-        assert_eq!((sim.drain(a), sim.drain(b)), (vec![], vec![]));
-        (a, b)
-    };
-    let mut acked = Sim::new(100, 2);
-    let (_, b) = moved(&mut acked);
-    acked.ack(2, 1, [0, 1]);
-    assert_eq!(acked.drain(b), [(2, 2, vec![0])]);
-
-    let mut silent = Sim::new(100, 2);
-    let (a, b) = moved(&mut silent);
-    assert_eq!(silent.run(), Some(silent.now + HANDOVER_TIMEOUT));
-    silent.now += HANDOVER_TIMEOUT;
-    assert_eq!(silent.drain(b), [(2, 2, vec![0])], "it never acknowledges, and nothing waits for that");
-    silent.ack(2, 1, [0]);
-    silent.now += TIMEOUT - HANDOVER_TIMEOUT;
-    assert_eq!(silent.drain(b), [(2, 1, vec![1])]);
-    assert_eq!(silent.drain(a), []);
-
-    let mut gone = Sim::new(100, 2);
-    let (a, b) = moved(&mut gone);
-    gone.detach(a);
-    assert_eq!(gone.drain(b), [(2, 2, vec![0])]);
+fn upstream_consumers_get_a_moved_shard_at_once_and_its_open_records_at_their_timeout() {
+    let mut sim = Sim::new(100, 2);
+    let a = sim.attach("a");
+    sim.append(2, 2);
+    assert_eq!(sim.drain(a), [(2, 1, vec![0, 1])]);
+    let b = sim.attach("b");
+    sim.append(2, 1);
+    assert_eq!(sim.drain(b), [(2, 2, vec![0])]);
+    sim.ack(2, 1, [0]);
+    sim.ack(2, 2, [0]);
+    sim.now += TIMEOUT;
+    assert_eq!((sim.drain(b), sim.drain(a)), (vec![(2, 1, vec![1])], vec![]));
 }
 
 #[test]

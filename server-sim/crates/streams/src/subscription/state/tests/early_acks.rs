@@ -30,7 +30,7 @@ fn early_acknowledgements_need_a_consumer_that_knows_the_incarnation() {
     let mut sim = Sim::new(1000, 1);
     sim.append(1, 1);
     let early = RecordId { shard_id: 1, batch_id: 1, batch_index: 0 };
-    sim.state.ack(&[early], Sender { is_informed: false, with_lease: None });
+    sim.state.ack(&[early], Sender { is_informed: false, with_lease: None, follows_fetch: false });
     let consumer = sim.attach("a");
     assert_eq!(sim.drain(consumer), [(1, 1, vec![0])]);
 }

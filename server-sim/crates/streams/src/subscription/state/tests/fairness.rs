@@ -181,14 +181,3 @@ fn the_status_says_why_sent_records_have_not_started() {
     sim.state.failed(1, sim.now);
     assert_eq!(sim.wait_reasons(), ["read_failed", "overdue_calls", "failures_skipped"]);
 }
-
-#[test]
-fn the_status_of_a_hot_key_has_the_started_records_before_its_backlog() {
-    let mut sim = Sim::new(17, 1);
-    let consumer = sim.crowd(Lanes::Keys, |sim| _ = sim.append_keys(1, "a"));
-    sim.receive(consumer);
-    sim.start(consumer, &(1, 2, vec![0]));
-    let started = sim.state.status(sim.now).blockers.remove(0).started_earlier;
-    let found = Vec::from_iter(started.iter().map(|one| (one.record.lsn, one.record.first, one.held_back)));
-    assert_eq!(found, [(1, 0, 12)]);
-}

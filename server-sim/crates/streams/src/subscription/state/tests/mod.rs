@@ -41,6 +41,7 @@ const PLAIN: QueueSettings = QueueSettings {
     backoff_base_ms: 0,
     backoff_max_ms: 0,
     strict_order: false,
+    unordered: false,
     shared: false,
     job_queue: false,
     backoff_on_lost_worker: false,

@@ -333,7 +333,8 @@ fn extreme_ids_and_arguments_change_no_record() {
         ];
         let ids = ids.map(id);
         for (kind, argument) in (1..20).rev().flat_map(|kind| [(kind, 1), (kind, u64::MAX)]) {
-            sim.state.ack(&ids, Sender { is_informed: true, with_lease: Some(consumer) });
+            sim.state
+                .ack(&ids, Sender { is_informed: true, with_lease: Some(consumer), follows_fetch: false });
             sim.send(consumer, &[&[id((0, argument, kind))], &ids[..]].concat());
             assert_eq!((sim.receive(consumer), sim.records_in([Stage::Sent])), (vec![], [2]));
         }

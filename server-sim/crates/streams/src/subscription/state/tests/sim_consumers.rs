@@ -142,12 +142,15 @@ impl Sim {
     /// Acknowledges records for a consumer without a lease.
     pub(super) fn ack(&mut self, shard: ShardId, lsn: Lsn, indexes: impl IntoIterator<Item = u32>) {
         let ids = ids_of(&(shard, lsn, indexes.into_iter().collect()));
-        self.state.ack(&ids, Sender { is_informed: true, with_lease: None });
+        self.state.ack(&ids, Sender { is_informed: true, with_lease: None, follows_fetch: false });
     }
 
     /// Acknowledges records for a consumer with a lease, and returns whether that settled any.
     pub(super) fn ack_as(&mut self, consumer: ConsumerId, records: &WatchEvent) -> bool {
-        self.state.ack(&ids_of(records), Sender { is_informed: true, with_lease: Some(consumer) })
+        self.state.ack(
+            &ids_of(records),
+            Sender { is_informed: true, with_lease: Some(consumer), follows_fetch: false },
+        )
     }
 
     pub(super) fn send(&mut self, consumer: ConsumerId, entries: &[RecordId]) {

@@ -1,7 +1,6 @@
 //! Tests that a stop moves exactly the records that the order of the stopping consumer would have let run.
 
 use super::*;
-use crate::subscription::state::handover::HANDOVER_TIMEOUT;
 use hstreamdb_proto::workload::{Activity, Lanes};
 
 fn first_batch(indexes: &[u32]) -> WatchEvent {
@@ -46,9 +45,9 @@ fn with_shard_order_only_the_shards_with_started_records_wait() {
     sim.append(1, 1);
     let next = sim.attach_leased("next");
     assert_eq!(sim.receive(next), [(2, 1, vec![0])]);
-    assert_eq!(sim.after(2 * HANDOVER_TIMEOUT, next), []);
+    assert_eq!(sim.after(LEASE - MS, next), []);
     let sentence = "Records of 1 shard wait for earlier ones in the stopping consumer \"stopping\".";
-    assert!(sim.state.waits_at(sim.now).reasons().any(|reason| reason == ("handover", sentence.into())));
+    assert!(sim.state.current_waits().reasons().any(|reason| reason == ("handover", sentence.into())));
     sim.ack_as(stopping, &first_batch(&[0]));
     assert_eq!(sim.receive(next), [(1, 2, vec![0])]);
 }
@@ -61,7 +60,7 @@ fn with_key_order_each_key_waits_for_its_own_call() {
     assert_eq!(sim.receive(next), [first_batch(&[4])]);
     sim.append_keys(1, "accb");
     assert_eq!(sim.receive(next), [(1, 2, vec![1, 2])]);
-    assert_eq!(sim.after(2 * HANDOVER_TIMEOUT, next), []);
+    assert_eq!(sim.after(LEASE - MS, next), []);
     assert!(sim.wait_reasons().starts_with(&["keys_occupied", "consumers_stopping"]));
     sim.ack_as(stopping, &first_batch(&[1]));
     assert_eq!(sim.receive(next), [first_batch(&[3]), (1, 2, vec![3])]);
@@ -138,7 +137,7 @@ fn a_shard_that_has_moved_at_a_join_does_not_wait_again() {
     sim.receive(stopping);
     sim.start(stopping, &(2, 1, vec![0]));
     let next = sim.attach_leased("next");
-    sim.pass(HANDOVER_TIMEOUT, &[stopping, next]);
+    sim.pass(LEASE - MS, &[stopping, next]);
     stop(&mut sim, stopping, Some(Lanes::Shards));
     sim.append(2, 1);
     assert_eq!(sim.receive(next), [(2, 2, vec![0])]);
