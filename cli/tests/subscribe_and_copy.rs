@@ -53,12 +53,13 @@ fn records_unread_from_a_pipe_are_redelivered() {
     }
     assert_eq!(cluster.printed(&["subscribe", "q", "-n", "2"]), "9\n10\n");
     // `--ack written` loses them.
-    let mut child = cluster.spawn(&["subscribe", "q", "--ack", "written"]);
+    cluster.printed(&["subscription", "create", "w", "--stream", "s"]);
+    let mut child = cluster.spawn(&["subscribe", "w", "--ack", "written"]);
     let mut line = String::new();
     BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
     assert!(child.wait().unwrap().success());
     cluster.with_input(&["append", "s"], b"51\n");
-    assert_eq!(cluster.printed(&["subscribe", "q", "-n", "1"]), "51\n");
+    assert_eq!(cluster.printed(&["subscribe", "w", "-n", "1"]), "51\n");
 }
 
 #[test]

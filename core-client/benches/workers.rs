@@ -4,7 +4,7 @@
 //!
 //! - `append-bulk` and `append-singly` create a stream of one shard, with batches of 500 records or of one.
 //! - `jobs` and `strict-jobs` consume it with jobs of 20 ms, on a new shared subscription.
-//! - `empty` consumes it with one empty handler.
+//! - `empty` consumes it with one empty handler. With `failing-key`, that handler always fails for one of the keys.
 //!
 //! The consuming steps print the records per second, this process's CPU microseconds per record and the mean job
 //! time, as JSON.
@@ -13,7 +13,7 @@ use futures::future::try_join_all;
 use hstreamdb::{
     Client, Record, RecordBatch, Result, RunOptions, StartFrom, StreamOptions, SubscriptionOptions,
 };
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 mod jobs;
 mod work;
@@ -25,6 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy, PartialEq)]
 enum Workload {
     Empty,
+    FailingKey,
     Jobs,
     StrictJobs,
 }
@@ -44,6 +45,7 @@ async fn main() -> Result<()> {
         "append-bulk" => append_bulk(&client, stream, count).await?,
         "append-singly" => append_singly(&client, stream, count).await?,
         "empty" => consume(&client, url, stream, count, Workload::Empty).await?,
+        "failing-key" => consume(&client, url, stream, count, Workload::FailingKey).await?,
         "jobs" => consume(&client, url, stream, count, Workload::Jobs).await?,
         "strict-jobs" => consume(&client, url, stream, count, Workload::StrictJobs).await?,
         _ => panic!("unknown step {step}"),
@@ -89,7 +91,7 @@ async fn consume(admin: &Client, url: &str, stream: &str, count: usize, workload
     let is_strict = workload == Workload::StrictJobs;
     let options = SubscriptionOptions::new().offset(StartFrom::Earliest);
     let (options, workers, handlers) = match workload {
-        Workload::Empty => (options.max_unacked_records(WINDOW), 1, 1),
+        Workload::Empty | Workload::FailingKey => (options.max_unacked_records(WINDOW), 1, 1),
         Workload::Jobs | Workload::StrictJobs => {
             (options.shared(true).strict_order(is_strict), WORKERS, HANDLERS)
         }
@@ -98,6 +100,10 @@ async fn consume(admin: &Client, url: &str, stream: &str, count: usize, workload
     admin.create_subscription(&subscription, stream, options).await?;
     let clients = try_join_all((0..workers).map(|_| Client::builder().url(url).connect())).await?;
     let jobs = Arc::new(Jobs::new(count, is_strict));
+    if workload == Workload::FailingKey {
+        // These are never handled.
+        work::payloads(count, RECORD_BYTES).iter().step_by(KEYS).for_each(|payload| jobs.check(payload));
+    }
 
     let clock = Clock::start();
     let consumers = try_join_all(clients.iter().map(|client| client.consumer(&subscription).start())).await?;
@@ -108,10 +114,11 @@ async fn consume(admin: &Client, url: &str, stream: &str, count: usize, workload
                 let jobs = Arc::clone(&jobs);
                 async move {
                     match workload {
-                        Workload::Empty => jobs.check(&record.payload),
+                        Workload::FailingKey if &*record.key == "0" => return Err("the key fails"),
+                        Workload::Empty | Workload::FailingKey => jobs.check(&record.payload),
                         Workload::Jobs | Workload::StrictJobs => jobs.run(&record.payload).await,
                     }
-                    Ok::<_, Infallible>(())
+                    Ok(())
                 }
             });
             run.await.expect("the consumer runs until it is stopped");

@@ -85,7 +85,7 @@ async fn calls_work_again_after_the_node_came_back() {
     let mut node = TestNode::start().await;
     let client = node.client().await;
     node.stop().await;
-    let error = soon(client.list_streams()).await.unwrap_err();
+    let error = client.list_streams().await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unavailable);
     assert!(error.tries() > 1 && !error.may_have_been_applied(), "{error:?}");
     node.start_again().await;

@@ -88,7 +88,9 @@ async fn options_that_do_not_suit_the_subscription_are_warned_of_once() {
     let undecodable = api::BatchedRecord { batch_size: 1, payload: vec![0xff].into(), ..Default::default() };
     let request = api::AppendRequest { stream_name: "s".into(), shard_id, records: Some(undecodable) };
     node.wire.append(request).await.unwrap();
-    node.append_batches("s", shard_id, 10, 1).await;
+    for key in 0..10 {
+        node.append("s", shard_id, &[(&*key.to_string(), Vec::new())]).await;
+    }
 
     let plain = SubscriptionOptions::new;
     let by_default = || RunOptions::new().report_failures(|_, _| ());

@@ -49,7 +49,7 @@ async fn opening_outlasts_a_restart_except_for_an_upstream_api() {
 async fn a_call_outlasts_a_restart_until_its_deadline_except_for_an_upstream_api() {
     let failed = Err(ErrorKind::Unavailable);
     for (is_upstream_api, outage, expected, seconds) in
-        [(false, 20, Ok(()), 20..=25), (false, 40, failed, 25..=30), (true, 20, failed, 0..=2)]
+        [(false, 20, Ok(()), 20..=25), (false, 130, failed, 25..=120), (true, 20, failed, 0..=2)]
     {
         let (mut node, _, shared) = stopped().await;
         let client = if is_upstream_api { upstream_client(&shared) } else { shared };

@@ -248,6 +248,6 @@ async fn read_by_id_with_a_failed_lookup_is_not_marked_as_applied() {
     let client = node.client().await;
     let id = client.polled_reader("s", shard).create().await.unwrap();
     node.stop().await;
-    let error = soon(client.read_shard_reader(&id, 1, Duration::ZERO)).await.unwrap_err();
+    let error = client.read_shard_reader(&id, 1, Duration::ZERO).await.unwrap_err();
     assert!(!error.may_have_been_applied(), "not even the lookup got through: {error}");
 }

@@ -540,7 +540,8 @@ mod tests {
             .dead_letter("dead", 3);
         assert_eq!(from_table.chosen.max_unacked_records, Some(i32::MAX));
         for row in option_table().iter().filter(|row| row.scope == OptionScope::Subscription) {
-            from_table = from_table.set(row.name, row.default).unwrap();
+            from_table =
+                from_table.set(row.name, if row.name == "order" { "key" } else { row.default }).unwrap();
         }
         assert_eq!(from_table.request("id", "s"), SubscriptionOptions::default().request("id", "s"));
         assert_eq!(from_table.if_not_exists, Some(true));

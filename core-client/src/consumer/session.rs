@@ -7,7 +7,6 @@ use super::idle_probe::{IdleProbe, ProbeKind, sleep_until};
 use super::incarnation_check::IncarnationCheck;
 use super::owner::{Owner, ProbeResponse};
 use super::shared::{ConsumerShared, Control, Deadlines};
-use crate::admin::Order;
 use crate::cluster::{Cluster, NodeAddress, ProbeAction, SessionOutageGuard, announces_extensions};
 use crate::error::{Error, ErrorKind, Result};
 use crate::record::{DecodeWatch, ReceivedBatch};
@@ -16,6 +15,7 @@ use hstreamdb_proto::api::{
     GetSubscriptionResponse, ReceivedRecord, StreamingFetchRequest, StreamingFetchResponse,
 };
 use hstreamdb_proto::leases::LEASE_MS;
+use hstreamdb_proto::management::Order;
 use hstreamdb_proto::sessions::SessionKind;
 use hstreamdb_proto::{directives, id_runs, metadata};
 use std::sync::atomic::Ordering;
@@ -308,7 +308,7 @@ impl Session {
             counts_batches: has_extensions,
             has_strict_order: text(metadata::STRICT_ORDER) == "true",
             keeps_key_order: kind.resumes() && text(metadata::KEEPS_KEY_ORDER) == "true",
-            is_unordered: text(metadata::ORDER) == Order::None.name(),
+            is_unordered: Some(&*text(metadata::ORDER)) == Order::None.word(),
             has_backoff: keys.contains_key(metadata::BACKOFF_BASE_MS),
             is_shared: text(metadata::SHARED) == "true",
             is_job_queue: text(metadata::JOB_QUEUE) == "true",

@@ -41,6 +41,8 @@ impl Program {
             .unwrap()
             .connect_timeout(Duration::from_millis(300))
             .unwrap()
+            .set("total_timeout_ms", 5000)
+            .unwrap()
             .set("retry_max_ms", 50)
             .unwrap();
         let impatient = soon(builder.clone().set("max_outage_ms", 1000).unwrap().connect()).await.unwrap();

@@ -141,7 +141,7 @@ async fn create_get_and_list_report_the_policy() {
         Value::from(client.call(name, arguments.map(|(name, value)| (name, value.into()))).await.unwrap())
     };
     let policy = json!({"redeliver_on_disconnect": true, "max_deliveries": 3, "dead_letter_stream": "dead",
-        "backoff_base_ms": 100, "backoff_max_ms": 0, "strict_order": true, "shared": false, "hold_records": true,
+        "backoff_base_ms": 100, "backoff_max_ms": 0, "order": "key", "strict_order": true, "shared": false, "hold_records": true,
         "job_queue": false});
     let created =
         call("create_subscription", json!({"subscription": "a", "stream": "s", "options": policy})).await;

@@ -101,7 +101,7 @@ async fn query_reads_a_view_of_a_server_without_the_select_call_but_binds_no_par
 #[simulated_test]
 async fn only_a_statement_that_reads_is_repeated_after_a_lost_response() {
     let published = Published::start(1).await;
-    let client = published.client().await;
+    let client = published.builder().retry_max_attempts(5).unwrap().connect().await.unwrap();
     published.state().lost.insert("ExecuteQuery".into(), 1);
     assert_eq!(soon(rows_of(&client, "EXPLAIN SELECT 1")).await.unwrap().len(), 1);
     published.state().lost.insert("ExecuteQuery".into(), 100);

@@ -168,7 +168,7 @@ async fn a_run_that_is_dropped_returns_the_running_record_and_the_rest_of_its_ba
 
 #[simulated_test]
 async fn a_batch_that_never_reached_its_caller_in_another_language_does_not_count() {
-    let mut queue = Queue::new(1, limit(1)).await;
+    let mut queue = Queue::new(1, limit(1).order(hstreamdb::Order::None)).await;
     let ids = queue.append(2, 1).await;
     let handout = CancelSafe::new(queue.consumer(0).await);
     soon(handout.next()).await.arrived();

@@ -144,7 +144,7 @@ async fn under_strict_order_a_stop_waits_for_an_overdue_call_until_its_timeout()
 
 #[simulated_test]
 async fn without_a_call_timeout_many_overdue_calls_are_replaced() {
-    let mut queue = Queue::new(1, limit(5)).await;
+    let mut queue = Queue::new(1, limit(5).order(Order::None)).await;
     queue.append(1, 6).await;
     let options = limited("reject");
     let mut binding = Binding::start(&queue, options.set("max_overdue_ms", 3_600_000).unwrap()).await;
@@ -179,7 +179,7 @@ async fn overdue_calls_are_replaced_up_to_the_concurrency_and_a_stop_reports_the
 #[simulated_test]
 async fn a_call_that_never_ends_is_abandoned_and_its_record_runs_beside_it_only_on_request() {
     for reruns in [false, true] {
-        let mut queue = Queue::new(1, limit(2)).await;
+        let mut queue = Queue::new(1, limit(2).order(Order::None)).await;
         let ids = queue.append(1, 1).await;
         let mut binding =
             Binding::start(&queue, limited("nack").set("rerun_abandoned", reruns).unwrap()).await;

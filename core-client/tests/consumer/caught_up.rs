@@ -13,8 +13,11 @@ async fn fail_once<T>(_: T, context: HandlerContext) -> HandlerResult {
 
 #[simulated_test]
 async fn a_run_waits_for_retries_but_not_for_scheduled_records_and_can_be_repeated() {
-    let mut queue =
-        Queue::new(2, SubscriptionOptions::new().backoff_base_ms(3000).backoff_max_ms(3000)).await;
+    let mut queue = Queue::new(
+        2,
+        SubscriptionOptions::new().backoff_base_ms(3000).backoff_max_ms(3000).order(hstreamdb::Order::None),
+    )
+    .await;
     queue.client.append("s", Record::raw("later").with_delay(Duration::from_secs(3600))).await.unwrap();
     let consumer = queue.consumer(0).await;
     let options = RunOptions::new().until_caught_up(true).on_error(FailureAction::Nack(None));

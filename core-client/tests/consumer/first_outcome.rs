@@ -46,7 +46,7 @@ async fn no_later_call_erases_a_rejection() {
 #[simulated_test]
 async fn a_nack_settles_its_delivery_and_the_redelivery_has_its_own_outcome() {
     let mut queue = queue().await;
-    let ids = queue.append(1, 2).await;
+    let ids = queue.append_keys(2).await;
     let consumer = queue.consumer(0).await;
     let first = next(&consumer).await;
     consumer.nack(&ids[..1], None).unwrap();

@@ -32,7 +32,7 @@ async fn pulled_records_stay_with_their_consumer_across_a_restart() {
 
 #[simulated_test]
 async fn a_restart_repeats_only_the_failed_record_and_keeps_its_count() {
-    let mut queue = Queue::new(1, SubscriptionOptions::new()).await;
+    let mut queue = Queue::new(1, SubscriptionOptions::new().order(hstreamdb::Order::None)).await;
     let ids = queue.append(20, 100).await;
     let first = queue.consumer(0).await;
     assert_eq!(receive(&first, 2000).await, ids);
@@ -153,7 +153,8 @@ async fn a_handler_that_exceeds_the_extension_is_cancelled_and_its_attempt_fails
 
 #[simulated_test]
 async fn delayed_records_do_not_fill_the_window() {
-    let mut queue = Queue::new(1, SubscriptionOptions::new().max_unacked_records(10)).await;
+    let mut queue =
+        Queue::new(1, SubscriptionOptions::new().order(hstreamdb::Order::None).max_unacked_records(10)).await;
     let ids = queue.append(20, 5).await;
     let consumer = queue.consumer(0).await;
     for batch in ids.chunks(5) {

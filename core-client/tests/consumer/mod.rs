@@ -70,7 +70,7 @@ async fn all_records_are_delivered_in_order_per_shard() {
 async fn acks_are_released_once_the_server_confirms_durability() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
-    node.subscription("sub", "s").await;
+    node.unordered_subscription("sub", "s").await;
     node.append_batches("s", shard, 10, 3).await;
     let consumer = node.client().await.consumer("sub").start().await.unwrap();
     let ids = receive(&consumer, 30).await;
@@ -155,7 +155,7 @@ async fn unacked_records_of_a_stopped_consumer_go_to_the_next() {
 async fn acks_survive_reconnects() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
-    node.subscription("sub", "s").await;
+    node.unordered_subscription("sub", "s").await;
     let ids = node.append_batches("s", shard, 30, 2).await;
     let client = node.client().await;
     // With a lease, the records that the application has are not sent again.
@@ -186,7 +186,7 @@ async fn acks_survive_reconnects() {
 async fn a_batch_acked_before_a_reconnect_is_not_shown_again() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
-    node.subscription("sub", "s").await;
+    node.unordered_subscription("sub", "s").await;
     let ids = node.append_batches("s", shard, 10, 2).await;
     let client = node.client().await;
     // With a lease, the records that the application has are not sent again.
@@ -420,7 +420,10 @@ async fn stop_does_not_wait_for_a_server_lost_during_the_last_handler() {
     let leave = async {
         asked.cancelled().await;
         node.stop().await;
-        eventually("the client's notice", GRACE, || async { client.list_streams().await.err() }).await;
+        eventually("the client's notice", GRACE, || async {
+            (client.metrics().gauge("consumer_sessions") == Some(0)).then_some(())
+        })
+        .await;
         gone.cancel();
     };
     let (_, report, ()) = soon(async { tokio::join!(consumer.run(handler), stop, leave) }).await;
@@ -477,7 +480,10 @@ async fn redeliveries_are_flagged_and_counted() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
     let client = node.client().await;
-    let options = SubscriptionOptions::new().offset(StartFrom::Earliest).ack_timeout_secs(1);
+    let options = SubscriptionOptions::new()
+        .offset(StartFrom::Earliest)
+        .ack_timeout_secs(1)
+        .order(hstreamdb::Order::None);
     client.create_subscription("sub", "s", options).await.unwrap();
     let ids = node.append_batches("s", shard, 3, 2).await;
     let consumer = client.consumer("sub").start().await.unwrap();
@@ -509,7 +515,7 @@ async fn redeliveries_are_flagged_and_counted() {
 async fn session_and_ack_gauges_return_to_zero() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
-    node.subscription("sub", "s").await;
+    node.unordered_subscription("sub", "s").await;
     node.append_batches("s", shard, 2, 4).await;
     let client = node.client().await;
     let gauge = |name| client.metrics().gauge(name).unwrap();

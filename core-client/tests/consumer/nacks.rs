@@ -70,7 +70,7 @@ async fn nacks_and_rejections_just_before_a_stop_take_effect() {
 #[simulated_test]
 async fn a_record_that_its_handler_nacks_or_rejects_is_neither_acknowledged_nor_retried() {
     let mut queue = Queue::new(1, patient(5)).await;
-    let ids = queue.append(1, 4).await;
+    let ids = queue.append_keys(4).await;
     let (consumer, calls) = (queue.consumer(0).await, Arc::new(Mutex::new(Vec::new())));
     let log = calls.clone();
     let handler = move |record: ReceivedRecord, context: HandlerContext| {
@@ -132,17 +132,17 @@ async fn with_a_strict_order_a_failing_record_is_overtaken_only_by_other_keys() 
 
 #[simulated_test]
 async fn an_acknowledgement_from_before_a_seek_does_not_skip_a_held_back_record() {
-    let mut queue = Queue::new(1, patient(3).strict_order(true)).await;
+    let mut queue = Queue::new(1, patient(3).shared(true).strict_order(true)).await;
     let records = ["a", "a", "b"].map(|key| (key, Vec::new()));
     let ids = queue.node.append("s", queue.shards[0], &records).await;
     let consumer = queue.consumer(0).await;
     let next = async || soon(consumer.next_batch()).await.unwrap().unwrap().ids().to_vec();
-    assert_eq!(next().await, [ids[0], ids[2]]);
+    assert_eq!(super::receive(&consumer, 2).await, [ids[0], ids[2]]);
     consumer.ack(&ids[..1]).unwrap();
     assert_eq!(next().await, [ids[1]]);
     let admin = connect_to(&format!("hstream://{}", queue.node.address())).await.unwrap();
     admin.seek_subscription("sub", hstreamdb::Offset::Earliest, true).await.unwrap();
-    assert_eq!(next().await, [ids[0], ids[2]]);
+    assert_eq!(super::receive(&consumer, 2).await, [ids[0], ids[2]]);
     // The second id is from the delivery before the seek.
     consumer.ack(&ids[..2]).unwrap();
     assert_eq!(next().await, [ids[1]]);

@@ -119,5 +119,7 @@ async fn a_service_prints_its_failures_and_finishes_its_handler_on_sigterm() {
     assert!(log.starts_with(&format!("hstreamdb: subscription \"sub\": {failure}")), "{log}");
     assert!(log.ends_with("; later records of its key wait)\n"), "{log}");
 
-    assert_eq!(receive(&queue.consumer(0).await, 2).await, [ids[0], ids[2]]);
+    let mut left = receive(&queue.consumer(0).await, 2).await;
+    left.sort();
+    assert_eq!(left, [ids[0], ids[2]]);
 }

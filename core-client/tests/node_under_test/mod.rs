@@ -143,6 +143,13 @@ impl TestNode {
         shards.into_iter().map(|shard| shard.shard_id).collect()
     }
 
+    /// Like [`subscription`](Self::subscription), for tests that settle the records of a key in any order.
+    pub async fn unordered_subscription(&mut self, id: &str, stream: &str) {
+        self.subscription(id, stream).await;
+        let changes = hstreamdb::admin::AlterSubscriptionOptions::new().order(hstreamdb::Order::None);
+        self.client().await.alter_subscription(id, changes).await.unwrap();
+    }
+
     /// Creates a subscription that starts at the oldest record.
     pub async fn subscription(&mut self, id: &str, stream: &str) {
         let subscription = api::Subscription {

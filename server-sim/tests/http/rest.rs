@@ -401,8 +401,8 @@ async fn fetches_keep_the_order_of_a_key_unless_the_order_is_none() {
     fetch("free", 2).await;
     assert_eq!(data(&fetch("free", 1).await["records"]), [2]);
 
-    let created = port.post("/v1/subscriptions", json!({"subscription_id": "b", "stream_name": "s"})).await;
-    assert_eq!(created["order"], "key");
+    port.post("/v1/subscriptions", json!({"subscription_id": "b", "stream_name": "s"})).await;
+    assert_eq!(port.get("/v1/subscriptions/b").await["order"], "key");
     let first = fetch("b", 2).await;
     assert_eq!(data(&first["records"]), [0, 1]);
     let second = fetch("b", 1).await;

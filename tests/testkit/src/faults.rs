@@ -100,6 +100,7 @@ impl Fault {
                 metadata::BACKOFF_BASE_MS,
                 metadata::BACKOFF_MAX_MS,
                 metadata::STRICT_ORDER,
+                metadata::ORDER,
                 metadata::SHARED,
             ],
             Fault::Published => &[
@@ -113,6 +114,8 @@ impl Fault {
                 metadata::BACKOFF_BASE_MS,
                 metadata::BACKOFF_MAX_MS,
                 metadata::STRICT_ORDER,
+                metadata::ORDER,
+                metadata::KEEPS_KEY_ORDER,
                 metadata::SHARED,
                 metadata::ACK_CONFIRMATION,
                 metadata::SUBSCRIPTION_INCARNATION,

@@ -304,18 +304,6 @@ impl Buffer {
         }
     }
 
-    /// Removes the later half of the records behind each busy key, rounded up, and returns their ids.
-    pub fn remove_half_of_parked(&mut self) -> Vec<RecordId> {
-        let mut places: Vec<Place> =
-            self.busy_keys.values_mut().flat_map(|parked| parked.split_off(parked.len() / 2)).collect();
-        places.sort_unstable();
-        let id_at =
-            |(arrival, position): &Place| self.entries.get(arrival)?.batch.ids().get(*position as usize);
-        let ids = places.iter().filter_map(id_at).copied().collect();
-        places.into_iter().for_each(|place| self.remove_scanned(place, 1));
-        ids
-    }
-
     /// Advances over records of an entry.
     fn scan(&mut self, arrival: u64, records: u32) {
         let Some(entry) = self.entries.get_mut(&arrival) else { return };

@@ -130,23 +130,18 @@ impl Deliveries {
         let (Some([_, handler_wait, waited]), Some(call)) = (times, &mut self.call) else { return };
         call.outlook.reported = None;
         // The records in question may have started meanwhile.
-        if waited < SHORT_WAIT {
+        if waited < SHORT_WAIT || handler_wait < SHORT_WAIT {
             return;
         }
-        let returned = if handler_wait < SHORT_WAIT {
-            // The other consumer also runs a key's records one at a time.
-            self.buffer.remove_half_of_parked()
-        } else {
-            let rounds = if call.outlook.trial_jobs > 0 { UNPREFETCHED_JOBS } else { 1 };
-            call.outlook.unprefetched_jobs = rounds.saturating_mul(self.waits.handlers);
-            call.outlook.trial_jobs = (rounds + 2).saturating_mul(self.waits.handlers);
-            (call.outlook.queued_since, self.waits.starved_since) = (None, None);
-            self.drop_offers(None, true);
-            let kept = self.take_crashing_last_attempt();
-            let removed = self.buffer.remove(None);
-            kept.into_iter().for_each(|batch| self.buffer.push(batch, now));
-            removed.into_iter().flat_map(|(ids, _)| ids).collect()
-        };
+        let rounds = if call.outlook.trial_jobs > 0 { UNPREFETCHED_JOBS } else { 1 };
+        call.outlook.unprefetched_jobs = rounds.saturating_mul(self.waits.handlers);
+        call.outlook.trial_jobs = (rounds + 2).saturating_mul(self.waits.handlers);
+        (call.outlook.queued_since, self.waits.starved_since) = (None, None);
+        self.drop_offers(None, true);
+        let kept = self.take_crashing_last_attempt();
+        let removed = self.buffer.remove(None);
+        kept.into_iter().for_each(|batch| self.buffer.push(batch, now));
+        let returned: Vec<_> = removed.into_iter().flat_map(|(ids, _)| ids).collect();
         self.report(Kind::Plain(Directive::Returned), runs_of(&returned), None);
         (self.reports.is_due, self.wakes.all_takers) = (true, true);
     }

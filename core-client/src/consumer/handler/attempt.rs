@@ -97,6 +97,16 @@ impl Job<'_> {
         DeliveryId::of(&self.taken.batch)
     }
 
+    /// Returns the ending of a failed job whose retry a stop prevents. It must not become a dead letter without its last
+    /// call.
+    fn ending_without_retry(&self) -> Ending {
+        if self.taken.batch.is_last_attempt() && !self.signal.is_kept() {
+            Ending::Return
+        } else {
+            Ending::Leave
+        }
+    }
+
     /// Returns the job's batch for a call of the last attempt, if a retry follows that call.
     fn before_last_try(&self, tries: u32) -> Option<ReceivedBatch> {
         let batch = &self.taken.batch;
@@ -267,7 +277,7 @@ impl Job<'_> {
             return Outcome::End(Ending::Return);
         };
         if !self.is_out_of_time() {
-            return Outcome::End(Ending::Leave);
+            return Outcome::End(self.ending_without_retry());
         }
         let mut failure = last.out_of_time(self.shared, &self.options.limits);
         self.fail(&mut failure, || None).await.unwrap_or(Outcome::End(Ending::Leave))
@@ -393,7 +403,7 @@ impl Job<'_> {
         };
         match (self.signal.is_lost(), is_ending) {
             (true, _) => Some(Outcome::End(Ending::Return)),
-            (false, true) => Some(Outcome::End(Ending::Leave)),
+            (false, true) => Some(Outcome::End(self.ending_without_retry())),
             // The worker cannot wait for a call that may never end, so the server schedules the retry.
             (false, false) => self.signal.is_kept().then(|| self.release(failure, false, None)),
         }

@@ -329,7 +329,7 @@ async fn p12_connects_and_disconnects_emit_events() {
     node.link.freeze();
     node.link.cut(Ending::Close);
     assert_eq!(until(&mut events, &mut connection).await, (false, true, 0));
-    soon(client.echo("x")).await.unwrap_err();
+    client.echo("x").await.unwrap_err();
     soon(client.close(Duration::from_secs(5))).await.unwrap();
     let mut left = Vec::new();
     let closed = until(&mut events, |event| {

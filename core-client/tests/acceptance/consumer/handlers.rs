@@ -72,6 +72,13 @@ async fn run_until(consumer: &Consumer, options: RunOptions, handler: &Handler, 
 #[simulated_test]
 async fn p17_skipped_record_is_redelivered_without_blocking_others() {
     let (_node, client, ids) = node_with(&["a", "bad", "panic", "b"], 1).await;
+    client
+        .alter_subscription(
+            "sub",
+            hstreamdb::admin::AlterSubscriptionOptions::new().order(hstreamdb::Order::None),
+        )
+        .await
+        .unwrap();
     let consumer = client.consumer("sub").start().await.unwrap();
     let handler = Handler::default();
     run_until(&consumer, RunOptions::new().on_error(FailureAction::Skip), &handler, 6).await;

@@ -129,7 +129,7 @@ async fn p04_a_leave_is_clean_only_when_the_server_has_ended_the_call() {
 async fn p04_stop_while_disconnected_releases_unacked_records_at_once() {
     let mut node = TestNode::start().await;
     let shard = node.stream("s", 1).await[0];
-    node.subscription("sub", "s").await;
+    node.unordered_subscription("sub", "s").await;
     let ids = node.append_batches("s", shard, 40, 1).await;
     let (proxy, client) = through_proxy(&node, Fault::None).await;
     let consumer = client.consumer("sub").start().await.unwrap();

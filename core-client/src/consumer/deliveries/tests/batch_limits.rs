@@ -153,10 +153,11 @@ fn ordered_handlers_divide_the_shards_and_occupy_them() {
 }
 
 #[test]
-fn retries_shrink_only_if_they_can_become_dead_letters() {
+fn retries_shrink_with_their_attempts() {
     for (limit, attempt, expected) in [
-        (Some(0), 9, "abcd"),
-        (Some(u32::MAX.into()), 9, "abcd"),
+        (Some(0), 2, "abcd"),
+        (Some(0), 9, "a b c d"),
+        (Some(u32::MAX.into()), 9, "a b c d"),
         (Some(5), 2, "abc d"),
         (Some(5), 3, "a b c d"),
         (Some(2), 2, "a b c d"),

@@ -47,18 +47,6 @@ fn a_busy_worker_returns_what_has_waited_and_then_asks_only_for_its_idle_handler
 }
 
 #[test]
-fn a_worker_with_idle_handlers_returns_half_of_the_records_behind_each_key() {
-    let mut session = shared();
-    session.receive(1, "aaaaabb");
-    let running = session.start(Order::Key, 8);
-    session.deliveries.set_waiting(true);
-    session.wait(1);
-    assert_eq!(recall(&mut session), [(1, 3), (1, 4), (1, 6)]);
-    running.iter().for_each(|one| session.finish(one, Ending::Acknowledge));
-    assert_eq!(records(&session.start(Order::Key, 8)), [(1, 1)]);
-}
-
-#[test]
 fn a_worker_that_waits_for_bytes_reports_their_time_instead_of_idleness() {
     let mut session = shared();
     session.start(Order::None, 8);

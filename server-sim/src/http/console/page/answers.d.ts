@@ -896,6 +896,8 @@ export type SubscriptionBlocker = {
   attempts: number
   consumer: string | null
   due_ms: number | null
+  held_back: number
+  last_error: string | null
 }
 
 export type SubscriptionDetail = {
@@ -918,7 +920,7 @@ export type SubscriptionDetail = {
    */
   can_change: boolean
   can_redrive: boolean
-  strict_order: boolean
+  has_key_order: boolean
   shared: boolean
   job_queue: boolean
   hold_records: boolean

@@ -1,6 +1,7 @@
 //! Compares the ack window with a model that has one entry per record.
 
 use super::*;
+use crate::subscription::key_order::KeyRule;
 use crate::subscription::record_state::Delivery;
 use std::time::Duration;
 
@@ -27,6 +28,7 @@ fn a_batch_that_changes_in_order_stays_in_two_parts() {
 #[test]
 fn settling_a_record_makes_the_next_one_of_its_key_due() {
     let mut window = AckWindow::new(0);
+    window.track_keys(KeyOrder::new(KeyRule::Single, true));
     for (first, key) in [(0, 7), (1, 8), (2, 7), (3, 7)] {
         let stage = if window.enqueue(Part { lsn: 1, first }, key) { Stage::Waiting } else { Stage::Blocked };
         window.insert(1, first..first + 1, RecordState::new(stage, 0, None));

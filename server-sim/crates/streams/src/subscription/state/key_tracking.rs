@@ -30,10 +30,10 @@ impl State {
             Some(KeyRule::Single)
         } else if self.keeps_key_order(id) || settings.record_limit.is_some() {
             Some(KeyRule::UNLIMITED)
-        } else if self.queue.strict_order || settings.keeps_key_order == Some(true) {
+        } else if self.queue.strict_order {
             Some(KeyRule::Single)
-        } else if settings.keeps_key_order.is_none() && settings.kind.lease().is_some() {
-            // A client of release 1.0. Upstream's clients have no lease.
+        } else if settings.keeps_key_order.unwrap_or(settings.kind.lease().is_some()) {
+            // Our clients without a lease, and those of release 1.0, do not return what follows a failed record.
             Some(KeyRule::UNLIMITED)
         } else {
             None
@@ -46,8 +46,9 @@ impl State {
 
     /// Returns whether it is not known yet which records of a shard may go to its owner.
     pub(super) fn awaits_keys(&self, id: ShardId, shard: &Shard) -> bool {
+        let Some(owner) = self.owner(id) else { return false };
         let is_unnoted = shard.window.has_incident && shard.window.key_order().is_none();
-        let has_new_owner = self.owner(id).is_some_and(|owner| shard.window.receiver != Some(owner));
+        let has_new_owner = shard.window.receiver != Some(owner);
         !self.queue.shared && (is_unnoted || has_new_owner || shard.unkeyed.is_some())
     }
 

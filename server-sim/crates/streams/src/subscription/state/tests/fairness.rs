@@ -123,8 +123,8 @@ fn a_hot_shard_keeps_a_quarter_until_its_backlog_ends() {
 
 #[test]
 fn other_keys_overtake_a_hot_key_whose_records_stay_in_order() {
-    for (settings, restarts) in [(PLAIN, false), (SHARED, false), (PLAIN, true)] {
-        let mut sim = Sim::new(17, 1).with(settings);
+    for restarts in [false, true] {
+        let mut sim = Sim::new(17, 1);
         let mut consumer = sim.crowd(Lanes::Keys, |sim| _ = sim.append_keys(1, "hah"));
         assert_eq!(sim.receive(consumer), [(1, 1, vec![1, 2, 3, 4]), (1, 2, vec![1])]);
         sim.start(consumer, &(1, 1, vec![1]));
@@ -150,6 +150,7 @@ fn records_of_an_expired_lease_leave_the_window_unless_it_keeps_an_order() {
         sim.receive(lost);
         sim.start(lost, &first);
         sim.detach(lost);
+        sim.run();
         assert_eq!(sim.wait_reasons(), ["departed_consumers"]);
         assert_eq!(sim.after(LEASE, next), Vec::from_iter(leaves.then(|| (second.clone(), None))));
         sim.ack_as(next, &second);

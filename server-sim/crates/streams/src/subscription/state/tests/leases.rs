@@ -100,7 +100,7 @@ fn an_orderly_leave_ends_the_lease() {
 #[test]
 fn unstarted_records_follow_their_shard_once_their_consumer_has_returned_them() {
     let mut sim = Sim::limited(1, 2);
-    sim.append(2, 3);
+    sim.append_keys(2, "aaa");
     let first = sim.attach_leased("first");
     sim.receive(first);
     sim.start(first, &(2, 1, vec![0]));

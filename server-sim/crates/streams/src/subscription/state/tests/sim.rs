@@ -111,7 +111,10 @@ impl Sim {
     }
 
     pub(super) fn with(mut self, settings: QueueSettings) -> Self {
-        self.state.queue = settings;
+        let starts = self.log.keys().map(|&shard| Start { shard, ..Start::default() }).collect();
+        let clock = self.state.clock;
+        let restored = Restored { starts, leases: StoredLeases::default(), incarnation: INCARNATION, clock };
+        self.state = State::new(self.state.rules.clone(), settings, restored, NodeWindowMemory::default());
         self
     }
 
