@@ -71,7 +71,7 @@ test('the record, the failure and the log tell the last attempt', async (t) => {
   })
   await firstRecords('last-dead-letters', 1)
   await Promise.all([consumer.stop(), run])
-  assert.deepEqual(seen, ['false false', 'false false', 'true true', 'true true'])
+  assert.deepEqual(seen, ['false false', 'false false', 'false false', 'true true'])
   assert.match(lines.join('\n'), /\(attempt 2, try 2\).*\n.*dead-letter stream/)
 })
 

@@ -185,7 +185,7 @@ export interface ConsumerOptions {
   reconnectTimeoutMs?: number | undefined
   /** Tuning. If the server sends nothing for this long, the consumer checks that its session still exists. 0: never. Unit: milliseconds. Default: 15000. */
   probeIntervalMs?: number | undefined
-  /** Tuning. Time after which the server gives the records of a silent consumer to others. The consumer signals its handlers by then. At most 600000; the server raises values below 1000. 0: no lease, so these records wait for the ack timeout and strict order does not survive a lost session. Requires server support. Unit: milliseconds. Default: 5000. */
+  /** Tuning. Time after which the server gives the records of a silent consumer to others. The consumer signals its handlers by then. At most 600000; the server raises values below 1000. 0: no lease, so these records wait for the ack timeout, and later records of a key can overtake a failed one. Requires server support. Unit: milliseconds. Default: 5000. */
   leaseMs?: number | undefined
   /** Tuning. Delay of a nack that names none, if the subscription has no back-off. It doubles with each delivery of the record, up to a minute. 0: the record returns at once. Unit: milliseconds. Default: 1000. */
   nackBackoffMs?: number | undefined
@@ -221,7 +221,7 @@ export interface HandlerOptions {
   onUnreadable?: 'acknowledge' | 'skip' | 'stop' | 'nack' | 'reject' | undefined
   /** Tuning. How long the consumer keeps extending the ack deadline of a batch or record while its handler runs or waits for a retry. The handler is then cancelled, and its attempt fails. 0: no extension and no limit. Requires server support. Unit: milliseconds. Default: 3600000. */
   maxAckExtensionMs?: number | undefined
-  /** Tuning. How long a handler that still runs after its time limit keeps its records. It is then abandoned, and its failure action applies. Default: 30000, and no limit under strict order. Unit: milliseconds. */
+  /** Tuning. How long a handler that still runs after its time limit keeps its records. It is then abandoned, and its failure action applies. Default: 30000, and no limit if later records of its key wait for it. Unit: milliseconds. */
   maxOverdueMs?: number | undefined
   /** Tuning. Number of handlers that may still run after their time limit without counting towards concurrency. Default: as many as concurrency, and 1000 more without a call timeout. Unit: handlers. */
   maxOverdueHandlers?: number | undefined

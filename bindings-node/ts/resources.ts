@@ -226,9 +226,7 @@ export interface SubscriptionPolicy {
   backoffBaseMs: number
   /** Maximum milliseconds before a redelivery, or 0 for the default. */
   backoffMaxMs: number
-  /** Whether a record waits for the earlier records of its key. */
-  order: 'key' | 'none'
-  /** Whether that order also applies if the subscription is shared, and to upstream's consumers. */
+  /** Whether the order by key also applies if the subscription is shared, and to upstream's consumers. */
   strictOrder: boolean
   /** Whether all consumers share every shard. */
   shared: boolean
@@ -236,6 +234,8 @@ export interface SubscriptionPolicy {
   holdRecords: boolean
   /** Whether `createQueue` has created the subscription. There is no such option. */
   jobQueue: boolean
+  /** Whether a record waits for the earlier records of its key. */
+  order: 'key' | 'none'
 }
 
 /** The settings of a subscription. */

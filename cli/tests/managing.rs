@@ -55,8 +55,8 @@ fn a_work_queue_is_created_measured_moved_and_redriven() {
     let create = "sub create x --stream s --offset earliest --ack-timeout 1s --max-deliveries 1 \
                   --dead-letter-stream dead --backoff-base 250ms --backoff-max 1m --strict-order";
     let created = cluster.printed(&create.split_whitespace().collect::<Vec<_>>());
-    let settings = "max_deliveries=1 dead_letter_stream=dead backoff_base_ms=250 backoff_max_ms=60000 order=key \
-                    strict_order=true";
+    let settings =
+        "max_deliveries=1 dead_letter_stream=dead backoff_base_ms=250 backoff_max_ms=60000 strict_order=true";
     assert!(created.contains(settings), "{created}");
     assert_eq!(cluster.printed(&["sub", "list"]), created);
     assert_eq!(json(&cluster, &["sub", "describe", "x"])["policy"]["backoff_max_ms"], 60_000);

@@ -901,11 +901,11 @@
     dead_letter_stream := binary() | absent(),
     backoff_base_ms := integer(),
     backoff_max_ms := integer(),
-    order := key | none,
     strict_order := boolean(),
     shared := boolean(),
     hold_records := boolean(),
-    job_queue := boolean()
+    job_queue := boolean(),
+    order := key | none
 }.
 %% The settings of a subscription that control redelivery. Each field is the option of the same name.
 %% <ul>
@@ -917,12 +917,12 @@
 %% <li>`backoff_base_ms': Milliseconds before the first redelivery of a failed record, or 0 if there is no
 %% back-off.</li>
 %% <li>`backoff_max_ms': Maximum milliseconds before a redelivery, or 0 for the default.</li>
-%% <li>`order': Whether a record waits for the earlier records of its key.</li>
-%% <li>`strict_order': Whether that order also applies if the subscription is shared, and to upstream's
+%% <li>`strict_order': Whether the order by key also applies if the subscription is shared, and to upstream's
 %% consumers.</li>
 %% <li>`shared': Whether all consumers share every shard.</li>
 %% <li>`hold_records': Whether the stream keeps its records until the subscription has acknowledged them.</li>
 %% <li>`job_queue': Whether `create_queue' has created the subscription. There is no such option.</li>
+%% <li>`order': Whether a record waits for the earlier records of its key.</li>
 %% </ul>
 
 -type subscription_settings() :: #{

@@ -178,11 +178,11 @@ assert_unfinished(Queue, State) ->
     stop(Queue, Last).
 
 lost(Url) ->
-    Queue = new(Url, #{}),
+    Queue = new(Url, #{order => none}),
     assert_unfinished(Queue, interrupted(Queue)).
 
 stopped(Url) ->
-    Queue = new(Url, #{}),
+    Queue = new(Url, #{order => none}),
     ok = hstreamdb_broadway:terminate(shutdown, interrupted(Queue)),
     assert_unfinished(Queue, start(Queue, [], 10)).
 
@@ -258,7 +258,7 @@ backed_off(Url) ->
     stop(Queue, State).
 
 delayed(Url) ->
-    Queue = new(Url, #{max_deliveries => 0, dead_letter_stream => undefined}),
+    Queue = new(Url, #{max_deliveries => 0, dead_letter_stream => undefined, order => none}),
     ?assertError({wrong_option, on_failure, _, _}, start(Queue, [{on_failure, {nack, 100000000}}], 1)),
     append(Queue, [<<Letter>> || Letter <- "abc"]),
     {[A, B, C], Running} = take(3, start(Queue, [{options, [{lease_ms, 0}]}], 100)),

@@ -24,7 +24,7 @@ run(Server, Seed, Kinds) ->
     {ok, Client} = hstreamdb:connect(hstreamdb_server:url(Server)),
     Name = hstreamdb_server:unique("random"),
     ok = hstreamdb:create_stream(Client, Name, #{shard_count => rand:uniform(3)}),
-    ok = hstreamdb:create_subscription(Client, Name, Name, #{redeliver_on_disconnect => true}),
+    ok = hstreamdb:create_subscription(Client, Name, Name, #{redeliver_on_disconnect => true, order => none}),
     {ok, Producer} = hstreamdb:producer(Client, Name, producer_options()),
     Model = #{
         server => Server,

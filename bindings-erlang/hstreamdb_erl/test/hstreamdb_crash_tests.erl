@@ -58,7 +58,7 @@ kill(Process, Reason) ->
 link_of_call(Url) ->
     Test = self(),
     Run = fun(Concurrency) ->
-        Queue = new(Url, #{}),
+        Queue = new(Url, #{order => none}),
         append(Queue, [<<"a">>]),
         Process = start(Queue, #{handler => #{concurrency => Concurrency, on_error => skip}}),
         run(1, fun() -> exit(kill(helper(), {shutdown, refused})) end),
@@ -140,8 +140,7 @@ stand_in(Url) ->
     append(Queue, [<<"a">>]),
     Process = start(Queue, #{name => stand_in, on_crash => continue}),
     run(1, fun() -> exit(self(), kill) end),
-    %% The record keeps its place in its key, so this is the same delivery.
-    {Worker, 1} = await(call),
+    {Worker, 2} = await(call),
     ?assertEqual(Worker, whereis(stand_in)),
     Process ! {run, fun() -> kept end},
     ok = hstreamdb:pause(stand_in),

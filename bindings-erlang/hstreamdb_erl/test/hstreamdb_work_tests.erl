@@ -98,7 +98,7 @@ exception(Url) ->
     finish(Queue).
 
 results(Url) ->
-    Queue = new(Url, #{}),
+    Queue = new(Url, #{order => none}),
     append(Queue, [<<"later">>, <<"now">>, <<"never">>]),
     Handle = fun
         (<<"later">>, 1) -> {nack, 500};

@@ -305,8 +305,8 @@ class _SubscriptionPolicy(NamedTuple):
     backoff_base_ms: int
     #: Maximum milliseconds before a redelivery, or 0 for the default.
     backoff_max_ms: int
-    #: Whether a record waits for the earlier records of its key. One of `"key"`, `"none"`.
-    order: str
+    #: Whether the order by key also applies if the subscription is shared, and to upstream's consumers.
+    strict_order: bool
 
 
 class SubscriptionPolicy(_SubscriptionPolicy):
@@ -315,14 +315,14 @@ class SubscriptionPolicy(_SubscriptionPolicy):
     The tuple has the first 6 fields. The others are only attributes.
     """
 
-    #: Whether that order also applies if the subscription is shared, and to upstream's consumers.
-    strict_order: bool = False
     #: Whether all consumers share every shard.
     shared: bool = False
     #: Whether the stream keeps its records until the subscription has acknowledged them.
     hold_records: bool = False
     #: Whether `create_queue` has created the subscription. There is no such option.
     job_queue: bool = False
+    #: Whether a record waits for the earlier records of its key. One of `"key"`, `"none"`.
+    order: str = "key"
 
     def __new__(
         cls,
@@ -331,11 +331,11 @@ class SubscriptionPolicy(_SubscriptionPolicy):
         dead_letter_stream: Optional[str],
         backoff_base_ms: int,
         backoff_max_ms: int,
-        order: str,
-        strict_order: bool = False,
+        strict_order: bool,
         shared: bool = False,
         hold_records: bool = False,
         job_queue: bool = False,
+        order: str = "key",
     ) -> "SubscriptionPolicy":
         result = super().__new__(
             cls,
@@ -344,12 +344,12 @@ class SubscriptionPolicy(_SubscriptionPolicy):
             dead_letter_stream,
             backoff_base_ms,
             backoff_max_ms,
-            order,
+            strict_order,
         )
-        result.strict_order = strict_order
         result.shared = shared
         result.hold_records = hold_records
         result.job_queue = job_queue
+        result.order = order
         return result
 
     def __repr__(self) -> str:
@@ -517,9 +517,7 @@ class SubscriptionSettings(_SubscriptionSettings):
         return _repr_with_attributes(self)
 
 
-class BlockingRecord(NamedTuple):
-    """The record that holds a subscription up."""
-
+class _BlockingRecord(NamedTuple):
     #: Id of the record.
     id: RecordId
     #: The first 256 bytes of its key, if the token may read the stream.
@@ -534,10 +532,47 @@ class BlockingRecord(NamedTuple):
     due_ms: Optional[int]
     #: Number of records of its key that wait for it.
     held_back_records: int
+
+
+class BlockingRecord(_BlockingRecord):
+    """The record that holds a subscription up.
+
+    The tuple has the first 7 fields. The others are only attributes.
+    """
+
     #: If it has failed and holds back others, the milliseconds since its first failure.
-    stalled_ms: Optional[int]
+    stalled_ms: Optional[int] = None
     #: The error of its last failed attempt, if the token may read the stream.
-    last_error: Optional[str]
+    last_error: Optional[str] = None
+
+    def __new__(
+        cls,
+        id: RecordId,
+        key: Optional[str],
+        state: str,
+        attempts: int,
+        consumer: Optional[str],
+        due_ms: Optional[int],
+        held_back_records: int,
+        stalled_ms: Optional[int] = None,
+        last_error: Optional[str] = None,
+    ) -> "BlockingRecord":
+        result = super().__new__(
+            cls,
+            id,
+            key,
+            state,
+            attempts,
+            consumer,
+            due_ms,
+            held_back_records,
+        )
+        result.stalled_ms = stalled_ms
+        result.last_error = last_error
+        return result
+
+    def __repr__(self) -> str:
+        return _repr_with_attributes(self)
 
 
 class _SubscriptionStatus(NamedTuple):

@@ -52,9 +52,7 @@ described! {
         pub backoff_base_ms: u32,
         /// Maximum milliseconds before a redelivery, or 0 for the default.
         pub backoff_max_ms: u32,
-        /// Whether a record waits for the earlier records of its key.
-        pub order: Order,
-        /// Whether that order also applies if the subscription is shared, and to upstream's consumers.
+        /// Whether the order by key also applies if the subscription is shared, and to upstream's consumers.
         pub strict_order: bool,
         /// Whether all consumers share every shard.
         pub shared: bool,
@@ -62,6 +60,8 @@ described! {
         pub hold_records: bool,
         /// Whether `create_queue` has created the subscription. There is no such option.
         pub job_queue: bool,
+        /// Whether a record waits for the earlier records of its key.
+        pub order: Order,
     }
 }
 

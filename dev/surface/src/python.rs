@@ -41,6 +41,7 @@ const TUPLE_LENGTHS: &[(&str, usize)] = &[
     ("StreamRetention", 4),
     ("StreamStorage", 4),
     ("SubscriptionPolicy", 6),
+    ("BlockingRecord", 7),
     ("SubscriptionStatus", 16),
 ];
 
@@ -465,6 +466,7 @@ fn subclass(class: &str, doc: &str, items: &[FieldSpec], attributes: &[FieldSpec
     let with_default = |field: &FieldSpec| match field.shape {
         Shape::Bool => format!("{} = False", typed(field)),
         Shape::Integer => format!("{} = 0", typed(field)),
+        Shape::Word([first, ..]) => format!("{} = {first:?}", typed(field)),
         Shape::Optional(_) => format!("{} = None", typed(field)),
         Shape::List(of) => format!("{}: Sequence[{}] = ()", field.name, shape_type(*of, "")),
         other => panic!("no default for {other:?}"),
