@@ -300,6 +300,7 @@ pub(crate) fn status_text(status: &SubscriptionStatus) -> String {
             ("  Key", record.key.as_ref().map(|key| format!("{key:?}"))),
             ("  State", Some(record.state.clone())),
             ("  Attempts", Some(record.attempts.to_string())),
+            ("  Last Error", record.last_error.as_ref().map(|error| format!("{error:?}"))),
             ("  Consumer", record.consumer.as_ref().map(|name| name.escape_debug().to_string())),
             ("  Due", time(record.due_ms)),
         ]);

@@ -149,8 +149,10 @@ fn of_stalled_key(subject: &Subject, subscription: &str, record: &BlockingRecord
         counted(record.attempts.into(), "attempt"),
         error.unwrap_or_default()
     );
-    let remedy =
-        Remedy::command("correct the cause, or skip the record", format!("queue cancel {subscription} {id}"));
+    let remedy = Remedy::command(
+        "correct the cause; or, if this record is the cause, skip it",
+        format!("queue cancel {subscription} {id}"),
+    );
     Some(Finding { records: Some(record.held_back_records), ..subject.finding(KeyStalled, text, remedy) })
 }
 

@@ -130,7 +130,7 @@ impl State {
         let (to, room) = self.capacity(id)?;
         self.turns.begin_job()?;
         let consumer = self.consumers.get(&to)?;
-        let is_divided = consumer.settings.kind.reports_starts();
+        let is_divided = consumer.settings.kind.reports_starts() || self.is_ordered_fetch(to);
         let max_deliveries = self.rules.max_deliveries;
         // Without a delivery limit, there is time to repeat a failed batch once as it was.
         let has_limit = !matches!(max_deliveries, 0 | NO_DELIVERY_LIMIT);
@@ -250,5 +250,16 @@ impl State {
         self.change_window(id, |window| {
             sent.into_iter().map(|indexes| window.change(lsn, indexes, send)).sum()
         });
+        if self.is_ordered_fetch(to) && state.portion(max_deliveries) != u32::MAX {
+            // Further records would fail together with this group.
+            self.shares.limit(to, 0);
+        }
+    }
+
+    /// Returns whether a consumer is a short fetch, in which a bad record would stall the keys of the others.
+    fn is_ordered_fetch(&self, id: ConsumerId) -> bool {
+        let is_fetch =
+            self.consumers.get(&id).is_some_and(|consumer| consumer.settings.record_limit.is_some());
+        is_fetch && self.queue.orders_in_consumers()
     }
 }

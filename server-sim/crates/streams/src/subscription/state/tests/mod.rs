@@ -4,6 +4,7 @@ mod claims;
 mod consumers;
 mod early_acks;
 mod fairness;
+mod fetches;
 mod flow_control;
 mod large_windows;
 mod last_errors;
