@@ -183,7 +183,8 @@ class Stubs(unittest.TestCase):
 
         limit = {"max_deliveries": 3, "dead_letter_stream": "dead"}
         backoff = {"backoff_base_ms": 5, "backoff_max_ms": 50}
-        redelivery, queue = subscriptions.RedeliveryPolicy(**limit), subscriptions.QueueSettings(**backoff)
+        redelivery = subscriptions.RedeliveryPolicy(**limit)
+        queue = subscriptions.QueueSettings(**backoff, order=subscriptions.ORDER_KEY)
         policy = subscriptions.SubscriptionPolicy(**sub, redelivery=redelivery, queue=queue)
         request = subscriptions.AlterSubscriptionRequest(**sub, **limit, **backoff, ack_timeout_secs=5)
         settings = subscriptions.SubscriptionSettings(ack_timeout_secs=5, max_unacked_records=100, policy=policy)

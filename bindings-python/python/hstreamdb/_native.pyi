@@ -748,7 +748,9 @@ class Client(ClientCalls):
         Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
         """
 
-    def execute(self, sql: str, params: Params = ..., *, codec: _Codec[_R] = None) -> Future[QueryResult[_R]]:
+    def execute(
+        self, sql: str, params: Params = ..., *, codec: _Codec[_R] = None, timeout: Optional[Seconds] = None
+    ) -> Future[QueryResult[_R]]:
         """Runs any statement that ends, and returns a `QueryResult`: the list of its rows, with a `row_count`.
 
         A `SELECT` reads the stored data. A change of a table waits for its outcome, and has rows only with
@@ -1015,7 +1017,9 @@ class SyncClient(SyncClientCalls):
         Options: `from_`, `timeout_ms` (how long a read waits) and `reader_id`.
         """
 
-    def execute(self, sql: str, params: Params = ..., *, codec: _Codec[_R] = None) -> QueryResult[_R]:
+    def execute(
+        self, sql: str, params: Params = ..., *, codec: _Codec[_R] = None, timeout: Optional[Seconds] = None
+    ) -> QueryResult[_R]:
         """Runs any statement that ends, and returns a `QueryResult`: the list of its rows, with a `row_count`.
 
         A `SELECT` reads the stored data. A change of a table waits for its outcome, and has rows only with

@@ -308,7 +308,7 @@ impl Session {
             counts_batches: has_extensions,
             has_strict_order: text(metadata::STRICT_ORDER) == "true",
             keeps_key_order: kind.resumes() && text(metadata::KEEPS_KEY_ORDER) == "true",
-            is_unordered: Some(&*text(metadata::ORDER)) == Order::None.word(),
+            is_unordered: Some(text(metadata::ORDER)) == Order::None.word(),
             has_backoff: keys.contains_key(metadata::BACKOFF_BASE_MS),
             is_shared: text(metadata::SHARED) == "true",
             is_job_queue: text(metadata::JOB_QUEUE) == "true",

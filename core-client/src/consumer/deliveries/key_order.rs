@@ -85,7 +85,9 @@ impl Deliveries {
     }
 
     fn forget_ended_jobs(&mut self) {
-        while self.key_order.unread.pop_front_if(|key| !self.started.pulled.contains_key(key)).is_some() {}
+        while self.key_order.unread.front().is_some_and(|key| !self.started.pulled.contains_key(key)) {
+            self.key_order.unread.pop_front();
+        }
     }
 
     /// Reads the keys of all pulled jobs, and of the selected jobs of handlers.

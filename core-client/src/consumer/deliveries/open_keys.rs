@@ -103,7 +103,10 @@ impl OpenKeys {
         if let Some(position) = chain.iter().position(|other| *other == id) {
             chain.remove(position);
         }
-        while let Some(first) = chain.pop_front_if(|first| self.acknowledged.remove(first)) {
+        while let Some(&first) = chain.front()
+            && self.acknowledged.remove(&first)
+        {
+            chain.pop_front();
             self.records.remove(&first);
             effects.acks.push(first);
         }
