@@ -108,8 +108,8 @@ pub fn with_language(mut builder: ClientBuilder, language: &'static str) -> Clie
 
 /// Returns a client for the calls of an upstream API. It shares all connections and producers with `client`.
 ///
-/// While no server is available, its calls fail after a few attempts, as upstream programs expect. An open producer keeps
-/// its own retries. Its consumers get records in upstream's way: none waits for a failed one.
+/// While no server is available, its calls fail after a few attempts, as upstream programs expect. An open producer
+/// keeps its own retries. Its consumers get records in upstream's way: none waits for a failed one.
 pub fn upstream_client(client: &Client) -> Client {
     client.for_upstream_api()
 }

@@ -16,7 +16,8 @@ named_enum! {
     /// The order in which the records of a subscription take effect.
     #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
     pub enum Order {
-        /// A record starts only when the earlier records of its key are settled, or ahead of it in the same batch or loop.
+        /// A record starts only when the earlier records of its key are settled, or ahead of it in the same batch or
+        /// loop.
         #[default]
         Key = "key",
         /// Records wait for no other record.

@@ -144,8 +144,8 @@ impl SubscriptionOptions {
         self
     }
 
-    /// Sets whether a record waits for the earlier records of its key. Default: [`Order::Key`], or [`Order::None`] if the
-    /// subscription is [shared](Self::shared). Any other value requires server support.
+    /// Sets whether a record waits for the earlier records of its key. Default: [`Order::Key`], or [`Order::None`] if
+    /// the subscription is [shared](Self::shared). Any other value requires server support.
     pub fn order(mut self, order: Order) -> Self {
         self.chosen.order = Some(order.to_wire());
         self

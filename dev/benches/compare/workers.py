@@ -97,7 +97,7 @@ def empty_cases(settings: argparse.Namespace, ours: Streams, nats: Streams, coun
     package = os.path.abspath(settings.node_package or script("../../bindings-node/dist/index.js"))
     return [
         our_case("Rust", [ours.program, "empty"], "async-nats"),
-        Case("empty, one key failing", ours.consume([ours.program, "failing-key"], "append-bulk", count), "empty, Rust"),
+        our_case("one key failing", [ours.program, "failing-key"], "Rust"),
         nats_case("async-nats", [nats.program, "empty"]),
         # The benchmark has no NATS client for Erlang, so the fastest one is the reference.
         our_case("Erlang", [*erlang, "one_process"], "async-nats"),

@@ -97,8 +97,8 @@ impl Job<'_> {
         DeliveryId::of(&self.taken.batch)
     }
 
-    /// Returns the ending of a failed job whose retry a stop prevents. It must not become a dead letter without its last
-    /// call.
+    /// Returns the ending of a failed job whose retry a stop prevents. It must not become a dead letter without its
+    /// last call.
     fn ending_without_retry(&self) -> Ending {
         if self.taken.batch.is_last_attempt() && !self.signal.is_kept() {
             Ending::Return

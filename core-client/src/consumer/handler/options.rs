@@ -138,8 +138,8 @@ impl RunOptions {
 
     /// Sets the maximum number of concurrent handlers. At least 1; default 1.
     ///
-    /// Record handlers run one call at a time for each key, and batch handlers for each shard, unless the subscription is
-    /// shared or its [order](crate::SubscriptionOptions::order) is `none`.
+    /// Record handlers run one call at a time for each key, and batch handlers for each shard, unless the subscription
+    /// is shared or its [order](crate::SubscriptionOptions::order) is `none`.
     ///
     /// If a handler is idle because all buffered batches belong to busy shards, the consumer prefetches up to
     /// `handlers` times `prefetch_batches`.

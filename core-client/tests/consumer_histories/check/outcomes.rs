@@ -1,8 +1,8 @@
 //! Rule 3: an orderly restart or handover repeats nothing that was acknowledged, and keeps delays and attempt counts.
 //!
 //! The same must hold without a restart, and across a seek of another shard. Only outcomes that certainly reached the
-//! server count. A crash of the server or a seek of the record's shard may undo any of them. An acknowledgement does not count if an earlier record of its key has
-//! failed in the same batch or loop.
+//! server count. A crash of the server or a seek of the record's shard may undo any of them. An acknowledgement does
+//! not count if an earlier record of its key has failed in the same batch or loop.
 
 use super::{
     Rule, Violation,

@@ -95,7 +95,8 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
     }
 }
 
-/// Returns whether another record of the same key has failed at the first worker while this one was on its way or there.
+/// Returns whether another record of the same key has failed at the first worker while this one was on its way or
+/// there.
 fn follows_failure(timeline: &Timeline<'_>, record: usize, first: Arrival, next: Arrival) -> bool {
     let sent = first.at.saturating_sub(2 * timeline.transit + timeline.plan.transfer_time(1 << 20));
     timeline.runs.iter().any(|run| {

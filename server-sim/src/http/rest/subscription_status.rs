@@ -71,8 +71,8 @@ struct SubscriptionStatus {
     failing_records: u64,
 }
 
-/// The failed record that has held back its key longest, or else the record that holds back the most others, or else the
-/// oldest record read for delivery.
+/// The failed record that has held back its key longest, or else the record that holds back the most others, or else
+/// the oldest record read for delivery.
 #[derive(Debug, Serialize, ToSchema)]
 struct BlockingRecord {
     id: String,

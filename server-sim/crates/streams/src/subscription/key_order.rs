@@ -91,7 +91,8 @@ pub(super) struct KeyQueue {
     passed: u64,
     /// The number of `records` that are released.
     cursor: usize,
-    /// The numbers of unsettled records: all, the released ones, those of them that have not started, and the held ones.
+    /// The numbers of unsettled records: all, the released ones, those of them that have not started, and the held
+    /// ones.
     open: u64,
     released: u64,
     unstarted: u64,

@@ -252,8 +252,8 @@ impl Leases {
         Some(lease)
     }
 
-    /// Makes the unreported outcomes of the expired leases void, if an order depends on them. Call this when a record is
-    /// sent.
+    /// Makes the unreported outcomes of the expired leases void, if an order depends on them. Call this when a record
+    /// is sent.
     pub(super) fn supersede_expired(&mut self) {
         if !std::mem::take(&mut self.has_expired) {
             return;

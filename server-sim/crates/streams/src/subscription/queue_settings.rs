@@ -15,7 +15,8 @@ use tonic::Code;
 /// The longest back-off of a subscription that sets only the base.
 const DEFAULT_BACKOFF_MAX_MS: u64 = 600_000;
 
-/// The back-off and ordering settings of a subscription. With the default, upstream's consumers see no difference from its server.
+/// The back-off and ordering settings of a subscription. With the default, upstream's consumers see no difference from
+/// its server.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 #[non_exhaustive]

@@ -117,7 +117,8 @@ impl State {
         self.leases.get(id).is_some_and(|lease| lease.is_continued)
     }
 
-    /// Returns whether this node has waited for a consumer since a crash, so that it may repeat what the crash has lost.
+    /// Returns whether this node has waited for a consumer since a crash, so that it may repeat what the crash has
+    /// lost.
     pub(in crate::subscription) fn is_awaited(&self, id: ConsumerId) -> bool {
         self.leases.get(id).is_some_and(|lease| lease.is_awaited && lease.keeps_key_order)
     }

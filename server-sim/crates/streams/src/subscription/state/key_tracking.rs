@@ -75,7 +75,11 @@ impl State {
             shard.tracked_until = shard.first_new();
         }
         match shard.window.key_order().map(|order| order.rule) {
-            None if has_incident || is_lasting => begin_tracking(shard, KeyOrder::new(rule, false)),
+            None if has_incident || is_lasting => {
+                // As on a shared subscription, records without a key then share one.
+                let orders_keyless = rule == KeyRule::Single;
+                begin_tracking(shard, KeyOrder::new(rule, orders_keyless));
+            }
             Some(earlier) if earlier != rule => {
                 shard.window.set_key_rule(rule);
                 if rule.limits_backlogs() && !earlier.limits_backlogs() {
