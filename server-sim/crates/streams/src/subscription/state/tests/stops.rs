@@ -40,7 +40,7 @@ fn with_key_order_each_key_waits_for_its_own_call() {
     sim.append_keys(1, "accb");
     assert_eq!(sim.receive(next), [(1, 2, vec![1, 2])]);
     assert_eq!(sim.after(LEASE - MS, next), []);
-    assert_eq!(sim.wait_reasons(), ["consumers_stopping"]);
+    assert_eq!(sim.wait_reasons(), ["consumers_stopping", "consumers_busy"]);
     sim.ack_as(stopping, &first_batch(&[1]));
     assert_eq!(sim.receive(next), [first_batch(&[3]), (1, 2, vec![3])]);
     sim.say(stopping, Directive::Returned, &first_batch(&[0]));
