@@ -219,7 +219,9 @@ function detail(container, seen, history) {
       ['Jobs', element('a', { href: link(['queues', seen.id]) }, 'List by state')],
     ]),
     status?.crashing ? blocking(status.crashing, 'Record that loses workers') : null,
-    status?.blocking ? blocking(status.blocking, status.blocking.held_back > 0 ? 'Blocking record' : 'Oldest open record') : null,
+    status?.blocking
+      ? blocking(status.blocking, status.blocking.held_back > 0 ? 'Blocking record' : 'Oldest open record')
+      : null,
     slot(history),
     element('h2', {}, 'Consumers'),
     seen.shared || !seen.can_change
