@@ -85,14 +85,11 @@ pub enum LeaseDirective {
     #[doc(hidden)]
     LostWorkers(u64),
     /// From the consumer: the attempt has failed, but the records stay with it for now, so their keys wait.
-    #[doc(hidden)]
     Left,
     /// From the server, with a batch: it has chosen this batch and all later ones after it applied the consumer's
     /// reports up to this receipt number.
-    #[doc(hidden)]
     Applied(u64),
     /// From the server, with a batch: earlier records of its keys may have failed, or have been settled elsewhere.
-    #[doc(hidden)]
     AfterIncident,
 }
 
