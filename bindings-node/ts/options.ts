@@ -103,7 +103,7 @@ export interface SubscriptionOptions {
   backoffMaxMs?: number | undefined
   /** key: a record starts only when the earlier records of its key are settled, or ahead of it in the same batch or loop. none: records wait for no other, and all handlers run at once. The default is key, or none on a shared subscription. Any other value requires server support. */
   order?: 'key' | 'none' | undefined
-  /** Set the order to key for all consumers, including upstream's. Requires server support. Default: false. */
+  /** Deliver one record of a key at a time, also to upstream's consumers. Records without a key then share one. Requires server support. Default: false. */
   strictOrder?: boolean | undefined
   /** Let all consumers share every shard, instead of assigning each shard to one consumer. Records then run in no order, unless the order is key. Requires server support. Default: false. */
   shared?: boolean | undefined

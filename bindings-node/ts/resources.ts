@@ -226,7 +226,7 @@ export interface SubscriptionPolicy {
   backoffBaseMs: number
   /** Maximum milliseconds before a redelivery, or 0 for the default. */
   backoffMaxMs: number
-  /** Whether the order by key also applies if the subscription is shared, and to upstream's consumers. */
+  /** Whether every consumer gets one record of a key at a time. */
   strictOrder: boolean
   /** Whether all consumers share every shard. */
   shared: boolean

@@ -103,7 +103,7 @@ pub(crate) struct Create {
     /// Whether a record waits for the earlier records of its key [default: key, or none with --shared]
     #[arg(long, value_parser = ["key", "none"])]
     order: Option<String>,
-    /// Like --order key, also for upstream's consumers
+    /// Deliver one record of a key at a time, also to upstream's consumers
     #[arg(long)]
     strict_order: bool,
     /// Let all consumers share every shard, instead of assigning each shard to one consumer
@@ -152,7 +152,7 @@ struct Settings {
     /// Whether a record waits for the earlier records of its key
     #[arg(long, value_parser = ["key", "none"])]
     order: Option<String>,
-    /// Like --order key, also for upstream's consumers
+    /// Deliver one record of a key at a time, also to upstream's consumers
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     strict_order: Option<bool>,
 }

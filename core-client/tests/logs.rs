@@ -107,7 +107,7 @@ async fn options_that_do_not_suit_the_subscription_are_warned_of_once() {
             Some("set on_unreadable"),
         ),
         (plain().dead_letter("dead", 5), skip(), None),
-        (plain().shared(true).strict_order(true), skip().batch_max_wait(SECOND), Some("one record per key")),
+        (plain().strict_order(true), skip().batch_max_wait(SECOND), Some("one record per key")),
         (plain(), skip().batch_max_wait(SECOND), None),
     ];
     for (number, (subscription, options, warning)) in cases.into_iter().enumerate() {

@@ -164,7 +164,7 @@ async fn the_prefetched_records_of_a_crashed_worker_cost_no_round_trip_each() {
 #[simulated_test]
 async fn a_handler_keeps_its_lease_while_a_large_batch_crosses_a_slow_link() {
     let mut remote = Remote::new().await;
-    remote.subscribe(SubscriptionOptions::new().strict_order(true).shared(true)).await;
+    remote.subscribe(SubscriptionOptions::new().strict_order(true)).await;
     remote.append_singly(1, 1).await;
     let payload = remote.append_large().await;
     remote.make_slow();

@@ -917,8 +917,7 @@
 %% <li>`backoff_base_ms': Milliseconds before the first redelivery of a failed record, or 0 if there is no
 %% back-off.</li>
 %% <li>`backoff_max_ms': Maximum milliseconds before a redelivery, or 0 for the default.</li>
-%% <li>`strict_order': Whether the order by key also applies if the subscription is shared, and to upstream's
-%% consumers.</li>
+%% <li>`strict_order': Whether every consumer gets one record of a key at a time.</li>
 %% <li>`shared': Whether all consumers share every shard.</li>
 %% <li>`hold_records': Whether the stream keeps its records until the subscription has acknowledged them.</li>
 %% <li>`job_queue': Whether `create_queue' has created the subscription. There is no such option.</li>

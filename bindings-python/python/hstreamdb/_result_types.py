@@ -305,7 +305,7 @@ class _SubscriptionPolicy(NamedTuple):
     backoff_base_ms: int
     #: Maximum milliseconds before a redelivery, or 0 for the default.
     backoff_max_ms: int
-    #: Whether the order by key also applies if the subscription is shared, and to upstream's consumers.
+    #: Whether every consumer gets one record of a key at a time.
     strict_order: bool
 
 

@@ -406,8 +406,8 @@ impl ClientBase {
     ///   in the same batch or loop. none: records wait for no other, and all handlers run at once. The
     ///   default is key, or none on a shared subscription. Any other value requires server support. One of
     ///   `"key"`, `"none"`.
-    /// - `strict_order=False`: Set the order to key for all consumers, including upstream's. Requires
-    ///   server support.
+    /// - `strict_order=False`: Deliver one record of a key at a time, also to upstream's consumers. Records
+    ///   without a key then share one. Requires server support.
     /// - `shared=False`: Let all consumers share every shard, instead of assigning each shard to one
     ///   consumer. Records then run in no order, unless the order is key. Requires server support.
     /// - `hold_records=False`: Keep the stream's records until the subscription has acknowledged them,

@@ -53,7 +53,7 @@ described! {
         pub backoff_base_ms: u32,
         /// Maximum milliseconds before a redelivery, or 0 for the default.
         pub backoff_max_ms: u32,
-        /// Whether the order by key also applies if the subscription is shared, and to upstream's consumers.
+        /// Whether every consumer gets one record of a key at a time.
         pub strict_order: bool,
         /// Whether all consumers share every shard.
         pub shared: bool,

@@ -114,7 +114,7 @@ impl AlterSubscriptionOptions {
         self
     }
 
-    /// Sets the [`order`](Self::order) by key for all consumers, including upstream's. No consumer may be attached.
+    /// Delivers one record of a key at a time, also to upstream's consumers. No consumer may be attached.
     pub fn strict_order(mut self, is_strict: bool) -> Self {
         self.strict_order = Some(is_strict);
         self

@@ -151,8 +151,8 @@ impl SubscriptionOptions {
         self
     }
 
-    /// Sets the [`order`](Self::order) by key for all consumers, including upstream's. Default: false. Requires server
-    /// support.
+    /// Delivers one record of a key at a time, also to upstream's consumers. Records without a key then share one.
+    /// Default: false. Requires server support.
     pub fn strict_order(mut self, is_strict: bool) -> Self {
         self.chosen.strict_order = Some(is_strict);
         self

@@ -40,8 +40,7 @@ async fn status_with(client: &Client, holds: impl Fn(&SubscriptionStatus) -> boo
 async fn the_blocking_record_holds_back_the_most_also_after_a_restart() {
     let key = format!("\u{1b}{}", "ä".repeat(200));
     let keys = ["a", &key, "a", &key, &key, "done"];
-    let (mut node, client, ids) =
-        queue(SubscriptionOptions::new().shared(true).strict_order(true), &keys).await;
+    let (mut node, client, ids) = queue(SubscriptionOptions::new().strict_order(true), &keys).await;
     let consumer = client.consumer("sub").start().await.unwrap();
     assert_eq!(receive(&consumer, 3).await, [ids[0], ids[1], ids[5]]);
     consumer.ack(&ids[5..]).unwrap();

@@ -132,7 +132,7 @@ async fn with_a_strict_order_a_failing_record_is_overtaken_only_by_other_keys() 
 
 #[simulated_test]
 async fn an_acknowledgement_from_before_a_seek_does_not_skip_a_held_back_record() {
-    let mut queue = Queue::new(1, patient(3).shared(true).strict_order(true)).await;
+    let mut queue = Queue::new(1, patient(3).strict_order(true)).await;
     let records = ["a", "a", "b"].map(|key| (key, Vec::new()));
     let ids = queue.node.append("s", queue.shards[0], &records).await;
     let consumer = queue.consumer(0).await;

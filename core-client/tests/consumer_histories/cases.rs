@@ -67,8 +67,7 @@ cases! {
     record_of_a_killed_worker_keeps_its_place: kill_during_a_version(),
     joining_worker_waits_for_slow_calls: join_during_slow_calls(),
     records_without_a_key_pass_a_failed_one: failure_without_a_key(),
-    batches_of_one_key_are_full: one_key_in_bulk(false),
-    batches_of_one_key_are_full_with_strict_order: one_key_in_bulk(true),
+    batches_of_one_key_are_full: one_key_in_bulk(),
 }
 
 fn by_shard(shards: u32) -> Plan {
@@ -325,9 +324,8 @@ fn join_during_slow_calls() -> Plan {
 }
 
 /// The target allows for eleven calls.
-fn one_key_in_bulk(strict_order: bool) -> Plan {
+fn one_key_in_bulk() -> Plan {
     let mut plan = bulk_inserts(by_shard(1), Api::Run, 1);
-    plan.subscription.strict_order = strict_order;
     plan.workers[0].ordering = Ordering::Key;
     plan.records.iter_mut().for_each(|record| record.key = 0);
     plan

@@ -23,7 +23,7 @@ use std::collections::BTreeSet;
 /// Seeds that have found a fault.
 const KEPT_SEEDS: &[u64] = &[
     1696, 2576, 10_022, 10_039, 10_062, 10_121, 10_228, 10_241, 10_311, 10_360, 10_506, 10_559, 10_566,
-    50_017, 60_049, 60_070, 110_005, 110_059, 110_071, 110_081,
+    50_017, 60_049, 60_070, 60_129, 60_153, 60_195, 110_005, 110_059, 110_071, 110_081,
 ];
 
 // The steps of the samples are prime, because the remainders of a seed select parts of its plan.

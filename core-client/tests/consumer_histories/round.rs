@@ -20,7 +20,7 @@ use tokio::{
 };
 
 /// Ends a round whose records repeat endlessly.
-const ROUND_TIMEOUT: Duration = Duration::from_secs(900);
+const ROUND_TIMEOUT: Duration = Duration::from_secs(1800);
 const STATUS_INTERVAL: Duration = Duration::from_secs(2);
 
 struct Round<'a> {

@@ -420,7 +420,7 @@ pub struct QueueSettings {
     /// The longest wait, or 0 for the default.
     #[prost(uint64, tag = "2")]
     pub backoff_max_ms: u64,
-    /// Whether the order by key also applies if the subscription is shared, and to upstream's consumers.
+    /// Whether every consumer gets one record of a key at a time.
     #[prost(bool, tag = "3")]
     pub strict_order: bool,
     /// Whether all consumers share every shard.

@@ -72,6 +72,12 @@ impl Deliveries {
         self.terms.is_some_and(|terms| terms.keeps_key_order)
     }
 
+    /// Returns whether a crash could make the server run an earlier record of a key again, which the acknowledged ones
+    /// must then follow.
+    pub(super) fn acks_follow_incident(&self) -> bool {
+        self.pending_acks.follow_incident() || self.key_order.open.has_overtaking()
+    }
+
     /// Notes a job that the application has pulled.
     pub(super) fn note_pulled(&mut self, key: JobKey) {
         if !self.keeps_key_order() {

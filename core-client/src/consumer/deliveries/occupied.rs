@@ -40,7 +40,7 @@ impl Deliveries {
             if job.handler.is_some() {
                 self.occupied.calls.insert(*key, job.open.clone());
             } else {
-                let until = (job.extended_at + timeout).max(job.since + job.max_extension);
+                let until = job.expires_at(timeout);
                 self.occupied.pulled.extend(job.open.ids().map(|id| (id, until)));
             }
         }

@@ -110,9 +110,7 @@ impl Deliveries {
             Kind::Plain(Directive::Started) => terms.kind.resumes(),
             Kind::Plain(_) => terms.kind.reports_starts(),
         });
-        // After a crash, the server may run an earlier record of a key again, and then the later ones must follow.
-        let follows_incident = self.pending_acks.follow_incident() || self.key_order.open.has_overtaking();
-        let can_catch_up = terms.is_awaited && !follows_incident;
+        let can_catch_up = terms.is_awaited && !self.acks_follow_incident();
         let is_void = self.is_fenced() && !terms.is_continued && !can_catch_up && self.newest.is_some();
         let had_work =
             !self.started.is_empty() || self.pending_acks.unsent() + self.pending_acks.unconfirmed() > 0;

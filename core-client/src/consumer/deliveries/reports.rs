@@ -166,7 +166,8 @@ impl Reports {
             && let Some(Report { kind, run, reason }) = self.queue.pop_front()
         {
             self.taken += 1;
-            if run.is_some_and(&is_acked) {
+            // A record occupies its key even after a trim has settled it.
+            if kind != Kind::Vacated && run.is_some_and(&is_acked) {
                 continue;
             }
             if last_kind.replace(kind) != Some(kind) {

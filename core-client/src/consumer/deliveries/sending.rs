@@ -123,7 +123,7 @@ impl Deliveries {
             heartbeat_at: now,
         });
         let mut message = Message::default();
-        if self.identity.incarnation.is_some() && !self.pending_acks.follow_incident() {
+        if self.identity.incarnation.is_some() && !self.acks_follow_incident() {
             self.add_acks(&mut message, false);
         }
         (message, batches)
@@ -243,7 +243,12 @@ impl Deliveries {
         let is_urgent = is_urgent || self.has_enough_acks();
         let unsent = self.pending_acks.unsent();
         let age = self.settings.ack_max_age;
+        let may_be_void = self.acks_follow_incident();
         let call = self.call.as_mut()?;
+        // The server's response decides whether they count.
+        if may_be_void && call.terms.is_none() {
+            return None;
+        }
         let apart = call.acked_at.filter(|_| age.is_zero()).map(|before| before + MIN_ACK_MESSAGE_INTERVAL);
         call.acks_due = (unsent > 0).then(|| call.acks_due.unwrap_or(apart.unwrap_or(now + age)));
         call.acks_due.map(|due| if is_urgent { now } else { due })

@@ -50,7 +50,11 @@ impl Started {
 
     /// Returns whether the ack timeout of the records has ended, so that the server may deliver them again.
     pub fn has_expired(&self, ack_timeout: Duration, now: Instant) -> bool {
-        !self.is_offered && now >= self.since + self.max_extension && now >= self.extended_at + ack_timeout
+        !self.is_offered && now >= self.expires_at(ack_timeout)
+    }
+
+    pub fn expires_at(&self, ack_timeout: Duration) -> Instant {
+        (self.since + self.max_extension).max(self.extended_at + ack_timeout)
     }
 }
 

@@ -132,7 +132,10 @@ impl Deliveries {
         }
         let has_waiting_acks = !self.key_order.open.acknowledged().is_empty();
         let has_pulled = !self.started.pulled.is_empty() || self.occupied.has_pulled() || has_waiting_acks;
-        self.pulled_due = has_pulled.then(|| now + (interval / 2).max(TICK));
+        // A record that has timed out must not hold back the acknowledgements of the retries in its key.
+        let begun = self.started.pulled.values().filter(|job| !job.is_offered);
+        let due = begun.map(|job| job.expires_at(timeout)).fold(now + interval / 2, Instant::min);
+        self.pulled_due = has_pulled.then(|| due.max(now + TICK));
     }
 
     /// Signals the running handlers if the lease has lapsed, because another consumer may then receive their records.

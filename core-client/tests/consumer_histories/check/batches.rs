@@ -51,11 +51,13 @@ fn left_out(timeline: &Timeline<'_>, limits: BatchLimits, call: &[&Wait<'_>], wa
     let size = |wait: &&Wait<'_>| timeline.plan.records[wait.run.record].bytes + MAX_OVERHEAD_BYTES;
     let (shards, mut bytes) =
         (BTreeSet::from_iter(call.iter().map(shard)), call.iter().map(size).sum::<usize>());
+    let is_waiting = |wait: &&Wait<'_>| wait.includes(call[0].run.start) && shards.contains(&shard(wait));
     waits
         .iter()
-        .filter(|wait| {
-            wait.previous.is_none() && wait.includes(call[0].run.start) && shards.contains(&shard(wait))
-        })
+        .filter(|wait| is_waiting(wait))
+        // With an order, a retry stays ahead of the records that follow it.
+        .take_while(|wait| wait.previous.is_none() || !timeline.is_ordered(wait.run.record))
+        .filter(|wait| wait.previous.is_none())
         .filter(|wait| {
             // Rule 6 limits the wait of a record that another worker has prefetched.
             let arrivals = timeline.arrivals[wait.run.record].iter();

@@ -2,7 +2,7 @@
 //!
 //! A lane is a shard or a key, whichever the worker orders by. It runs one call at a time, apart from overdue ones.
 //! Between faults, its first deliveries start in order, except for those of a shard whose keys wait for a failed
-//! record or another worker.
+//! record, for another worker or under strict order.
 
 use super::{Rule, Violation, timeline::Timeline, waits::Wait};
 use crate::consumer_histories::{history::Outcome, plan::Ordering};
@@ -28,7 +28,7 @@ pub fn check(timeline: &Timeline<'_>, waits: &[Wait<'_>], found: &mut Vec<Violat
         if let Some(other) = running.iter().find(|other| is_in_lane(other.record)) {
             violated("a lane runs twice at once", format!("while it runs r{}", other.record));
         }
-        let may_hold_keys = has_failures || workers.len() > 1;
+        let may_hold_keys = has_failures || workers.len() > 1 || timeline.plan.subscription.strict_order;
         let may_reorder =
             may_hold_keys && (worker.ordering == Ordering::Shard || !timeline.is_ordered(run.record));
         if wait.previous.is_none()

@@ -47,12 +47,14 @@ pub fn check(timeline: &Timeline<'_>, found: &mut Vec<Violation>) {
                 || is_postponed(timeline, record, *first, *next)
                 || is_kept_apart(timeline, record, *first)
                 || excuses.iter().any(|excuse| excuse.overlaps(between))
-                || (timeline.lane(first.worker, record).is_some() && has_made_room.insert(first.worker))
             {
                 continue;
             }
             if follows_failure(timeline, record, *first, *next) {
                 returned.push((next.at, record));
+                continue;
+            }
+            if timeline.lane(first.worker, record).is_some() && has_made_room.insert(first.worker) {
                 continue;
             }
             moves += 1;

@@ -323,10 +323,8 @@ impl Plan {
     /// Returns whether the records of a key must take effect in order.
     pub fn orders(&self, key: usize) -> bool {
         let subscription = &self.subscription;
-        if subscription.shared {
-            return subscription.strict_order;
-        }
-        !subscription.unordered && self.empty_key != Some(key)
+        let has_order = !subscription.shared && !subscription.unordered;
+        subscription.strict_order || (has_order && self.empty_key != Some(key))
     }
 
     /// Returns a plan without records, workers and steps.

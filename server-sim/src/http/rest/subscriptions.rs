@@ -113,7 +113,7 @@ struct NewSubscription {
     backoff_max_ms: Option<u32>,
     /// The default is `key`, or `none` if the subscription is shared.
     order: Option<RecordOrder>,
-    /// Sets `order` to `key`, also for upstream's consumers.
+    /// Delivers one record of a key at a time, also to upstream's consumers.
     strict_order: Option<bool>,
     /// Whether all consumers share every shard.
     shared: Option<bool>,
@@ -369,7 +369,7 @@ struct SubscriptionChange {
     /// Whether all consumers share every shard. To share a subscription, also set `order`.
     shared: Option<bool>,
     order: Option<RecordOrder>,
-    /// Sets `order` to `key`, also for upstream's consumers.
+    /// Delivers one record of a key at a time, also to upstream's consumers.
     strict_order: Option<bool>,
     /// Whether to end a pause: a `max_unacked_records` of 0 becomes the one from before the pause.
     resume: Option<bool>,

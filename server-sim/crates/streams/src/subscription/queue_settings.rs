@@ -26,7 +26,7 @@ pub struct QueueSettings {
     pub backoff_base_ms: u64,
     /// The longest wait in milliseconds. 0 means ten minutes, or the base if that is longer.
     pub backoff_max_ms: u64,
-    /// Whether the order by key also applies if the subscription is shared, and to upstream's consumers.
+    /// Whether every consumer gets one record of a key at a time. Records without a key then share one.
     pub strict_order: bool,
     /// Whether a subscription that is not shared has no order by key. A node of 1.0 drops the field when it changes the
     /// back-off, which turns the order on.
@@ -60,7 +60,7 @@ impl QueueSettings {
 
     /// Returns whether a consumer may get several records of a key, and must keep their order.
     pub(super) fn orders_in_consumers(&self) -> bool {
-        self.has_key_order() && !self.shared
+        !(self.unordered || self.shared || self.strict_order)
     }
 
     /// Applies the settings `strict_order` and `order`, as far as they are given. Set `shared` first.

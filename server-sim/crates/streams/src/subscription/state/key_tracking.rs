@@ -26,14 +26,11 @@ impl State {
     /// Returns the rule for the keys that an attached consumer receives, or `None` if it gets them in no order.
     pub(in crate::subscription) fn key_rule(&self, id: ConsumerId) -> Option<KeyRule> {
         let settings = &self.consumers.get(&id).filter(|_| self.queue.has_key_order())?.settings;
-        if self.queue.shared {
+        // Clients of release 1.0 do not say so, but have a lease. Upstream's have none.
+        let expects_order = settings.keeps_key_order.unwrap_or(settings.kind.lease().is_some());
+        if self.queue.strict_order {
             Some(KeyRule::Single)
-        } else if self.keeps_key_order(id) || settings.record_limit.is_some() {
-            Some(KeyRule::UNLIMITED)
-        } else if self.queue.strict_order {
-            Some(KeyRule::Single)
-        } else if settings.keeps_key_order.unwrap_or(settings.kind.lease().is_some()) {
-            // Our clients without a lease, and those of release 1.0, do not return what follows a failed record.
+        } else if expects_order || settings.record_limit.is_some() {
             Some(KeyRule::UNLIMITED)
         } else {
             None
@@ -76,7 +73,6 @@ impl State {
         }
         match shard.window.key_order().map(|order| order.rule) {
             None if has_incident || is_lasting => {
-                // As on a shared subscription, records without a key then share one.
                 let orders_keyless = rule == KeyRule::Single;
                 begin_tracking(shard, KeyOrder::new(rule, orders_keyless));
             }
