@@ -34,10 +34,11 @@ compile() {
 }
 
 HSTREAMDB_PROFILE=${HSTREAMDB_PROFILE:-dev} sh hstreamdb_erl/build.sh
-compile "$application/ebin" "$sources"/src/*.[eh]rl
+# A behaviour must be compiled before its modules.
+compile "$application/ebin" "$sources"/src/hstreamdb*.[eh]rl "$sources"/src/Elixir*.erl
 for part in include priv src; do
     ln -sfn "../../../../hstreamdb_erl/$part" "$application/$part"
 done
-names=$(cd "$application/ebin" && echo ./*.beam | sed 's|\./||g; s/\.beam//g; s/ /, /g')
+names=$(cd "$application/ebin" && printf "'%s'\n" *.beam | sed 's/\.beam//' | paste -sd , -)
 sed "s/{modules, \[\]}/{modules, [$names]}/" "$sources/src/hstreamdb_erl.app.src" >"$application/ebin/hstreamdb_erl.app"
 [ "$command" = demo ] || compile _build/tests "$sources"/test/*.[eh]rl "$sources"/test/system/*.erl

@@ -13,7 +13,9 @@ main([]) ->
     [{erl_opts, Strict}] = proplists:get_value(strict, Profiles),
     _ = file:del_dir_r(?OUTPUT),
     ok = filelib:ensure_path(?OUTPUT),
-    Files = filelib:wildcard("src/*.erl"),
+    % A behaviour must be compiled before its modules.
+    true = code:add_patha(?OUTPUT),
+    Files = filelib:wildcard("src/hstreamdb*.erl") ++ filelib:wildcard("src/Elixir*.erl"),
     case compiles(Files, Strict) andalso calls_resolve(Checks) andalso comments_parse(Files) of
         true -> halt(0);
         false -> halt(1)

@@ -241,3 +241,9 @@ pub fn hrecord_payload(json: String) -> Result<Buffer> {
     let record = Record::hrecord_json_of_doubles(&json).map_err(|error| to_napi(&error))?;
     Ok(record.payload.to_vec().into())
 }
+
+/// Returns the reason to refuse an object, given as JSON text, if it would be read as a type label.
+#[napi]
+pub fn label_refusal(json: String) -> Option<String> {
+    hstreamdb::bindings::label_refusal(&json)
+}

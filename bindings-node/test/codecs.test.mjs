@@ -11,7 +11,7 @@ import { z } from 'zod'
 import { CodecError, Decimal } from '../dist/index.js'
 import { testRecord } from '../dist/testing.js'
 import { HANG_MS } from './deadlines.mjs'
-import { client, firstRecords, queue } from './queue.mjs'
+import { client, firstRecords, labelled, queue } from './queue.mjs'
 
 const anything = { encode: (value) => value, decode: (payload) => payload }
 const Count = z.object({ count: z.int() })
@@ -82,7 +82,7 @@ test('labels give the values of rows, also in unusual forms', async () => {
     { $ref: { $numberLong: '1' } },
     { $numberLong: '1', other: 2 },
   ]
-  await queue('labels', [{ labels }])
+  await queue('labels', [labelled({ labels })])
   const [record] = await firstRecords('labels', 1, { codec: anything })
   assert.deepEqual(record.value, record.row())
 })
@@ -99,7 +99,7 @@ test('labels match the shared vectors', async () => {
     BYTEA: ({ plain }) => Buffer.from(JSON.parse(plain), 'base64'),
   }
   const stored = cases.map((vector) => vector.stored)
-  await queue('vectors', [{ stored }])
+  await queue('vectors', [labelled({ stored })])
   const [{ value }] = await firstRecords('vectors', 1, { codec: anything })
   for (const [index, vector] of cases.entries()) {
     assert.deepEqual(value.stored[index], makers[vector.type]?.(vector) ?? JSON.parse(vector.plain))

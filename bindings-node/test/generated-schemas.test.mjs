@@ -72,8 +72,8 @@ function generator(lib, below) {
     () => leaf(lib.instance(SqlDate), [new SqlDate('2024-02-29')]),
     () => leaf(lib.instance(SqlTime), [new SqlTime('13:00:00'), new SqlTime('23:59:59.999999')]),
     () => leaf(lib.instance(SqlInterval), [new SqlInterval('P1M2DT-1.5S')]),
-    () => leaf(lib.object({ $numberLong: lib.string() }), [{ $numberLong: '7' }, { $numberLong: 'x' }]),
-    () => leaf(lib.record(lib.string()), [{ $timestamp: texts[6] }, { $numberDecimal: '1.0' }, {}]),
+    () => leaf(lib.object({ $numberLong: lib.string() }), [{ $numberLong: '7' }, { $numberLong: 'x' }], true),
+    () => leaf(lib.record(lib.string()), [{ $timestamp: texts[6] }, { $numberDecimal: '1.0' }, {}], true),
     ...(lib.coerce ? [() => leaf(lib.coerce.bigint(), integers), () => leaf(lib.coerce.date(), dates)] : []),
   ]
   const lossy = [

@@ -90,7 +90,7 @@ test('an option among the parameters of a query gets a warning', async () => {
 })
 
 test('forwarding a record whose value was changed gets a warning', async () => {
-  await queue('changed', [{ n: 1, at: { $timestamp: '2026-01-31T13:00:00Z' } }])
+  await queue('changed', [{ n: 1, at: new Date('2026-01-31T13:00:00Z') }])
   const schema = z.object({ n: z.int(), at: z.date() })
   const codecs = [undefined, schema, schema.refine(async () => true)]
   const records = await Promise.all(codecs.map(async (codec) => (await firstRecords('changed', 1, { codec }))[0]))

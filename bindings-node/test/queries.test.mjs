@@ -4,7 +4,7 @@ import { getEventListeners, once } from 'node:events'
 import { after, before, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 
-import { Decimal, SqlDate, connect } from '../dist/index.js'
+import { Decimal, SqlDate, SqlTime, connect } from '../dist/index.js'
 import { HANG_MS } from './deadlines.mjs'
 import { startServer } from './server.mjs'
 
@@ -48,7 +48,7 @@ test('values come back with their types', async () => {
     [new Decimal('1.50'), '1.50'],
     [new Decimal('9'.repeat(38)), '9'.repeat(38)],
     [new SqlDate('2026-01-02'), new Date('2026-01-02')],
-    [{ $time: '13:00:00' }, '13:00:00'],
+    [new SqlTime('13:00:00'), '13:00:00'],
     [time],
     [Buffer.from([0, 255])],
     [new Set([time]), [time]],

@@ -2,6 +2,8 @@
 import { after, before } from 'node:test'
 
 import { connect } from '../dist/index.js'
+import { binding } from '../dist/native.js'
+import { testRecord } from '../dist/testing.js'
 import { HANG_MS } from './deadlines.mjs'
 import { startServer } from './server.mjs'
 
@@ -26,6 +28,11 @@ export async function queue(name, payloads = [], options = {}) {
   if (payloads.length > 0) await client.appendMany(name, payloads)
 }
 
+/** Returns a record to forward that has these stored forms, which an append of the object would refuse. */
+export function labelled(json) {
+  return Object.assign(testRecord({}), { payload: binding.hrecordPayload(JSON.stringify(json)) })
+}
+
 /** Payloads of a stream as text. */
 export async function stored(stream) {
   const payloads = []
@@ -44,7 +51,7 @@ export async function firstRecords(stream, count, options) {
 /** Waits for `count` dead letters, and returns the payload and the reason of each. */
 export async function rejected(name, count) {
   const records = await firstRecords(`${name}-dead`, count)
-  return records.map(({ payload, attributes }) => [String(payload), new Map(attributes).get('dead-letter-reason')])
+  return records.map(({ payload, attributes }) => [String(payload), attributes['dead-letter-reason']])
 }
 
 /** A reader's codec. With any codec, `json` returns the stored form of a record. */

@@ -300,3 +300,12 @@ test('wrong arguments are refused before anything is sent', async () => {
   await consumer.stop()
   await producer.close()
 })
+
+test('an attribute is read by its name, and as a pair', async () => {
+  await client.createStream('named')
+  const given = { tenant: 'acme', 'dead-letter-reason': 'x', length: 'long', map: 'm', 0: 'zero' }
+  await client.append('named', 'a', { attributes: given })
+  const [{ attributes }] = await (await client.streamReader('named', { until: 'latest' })).toReadable().toArray()
+  assert.deepEqual([attributes.tenant, attributes['dead-letter-reason'], attributes.other], ['acme', 'x', undefined])
+  assert.deepEqual(Object.fromEntries(attributes.map((pair) => pair)), given)
+})

@@ -9,7 +9,7 @@ import * as mini from 'zod/mini'
 import { z as z3 } from 'zod/v3'
 
 import { Decimal, SqlDate, SqlInterval, SqlTime, strictCodec } from '../dist/index.js'
-import { WITH_LABELS, client, firstRecords, queue, readBack } from './queue.mjs'
+import { WITH_LABELS, client, firstRecords, labelled, queue, readBack } from './queue.mjs'
 
 const cents = (lib) =>
   lib.codec(lib.int(), lib.number(), { decode: (n) => n / 100, encode: (n) => Math.round(n * 100) })
@@ -41,11 +41,9 @@ test('a schema that converts in both directions stores its input type', async ()
   assert.deepEqual((await readBack({ a: 12 }, mini.object({ a: cents(mini) }))).json(), { a: 1200 })
 })
 
-test('a schema may normalise a value or drop a field, and the record has what was given', async (t) => {
-  const warnings = t.mock.method(process, 'emitWarning', () => undefined).mock
+test('a schema may normalise a value, and the record has what was given', async () => {
   const email = z.string().toLowerCase()
   for (const [field, given, read] of [
-    [z.array(z.object({})), [{ more: 1 }], [{}]],
     [z.string().transform(async (text) => text.trim()), ' x', 'x'],
     [z.string().transform((text) => new URL(text)), 'https://example.com', new URL('https://example.com')],
     [z.object({ a_b: z.int() }).transform(({ a_b }) => ({ aB: a_b })), { a_b: 1 }, { aB: 1 }],
@@ -59,7 +57,6 @@ test('a schema may normalise a value or drop a field, and the record has what wa
     assert.deepEqual([record.json(), record.value.email, record.value.field], [value, 'ann@x.org', read])
     await assert.rejects(readBack(value, strictCodec(codec)), { name: 'InvalidArgumentError' })
   }
-  assert.match(warnings.calls[0].arguments[0], /field "field\[0\]\.more"/)
   assert.deepEqual((await readBack({ a: 0.126 }, z.object({ a: cents(z) }))).json(), { a: 13 })
   assert.deepEqual((await readBack({ a: ' x' }, yup.object({ a: yup.string().trim() }))).value, { a: 'x' })
   assert.throws(() => strictCodec({ encode() {}, decode() {} }), { name: 'InvalidArgumentError' })
@@ -142,6 +139,29 @@ test('instances, defaults, undefined fields and recursive schemas are accepted',
   assert.ok(!Object.isFrozen(given.tags))
 })
 
+test('a field that the schema drops is not stored', async () => {
+  const user = { name: 'Ann', password: 'secret' }
+  for (const lib of [z, z3, v, yup]) {
+    const name = lib.object({ name: lib.string() })
+    const codec = lib.object({ users: lib.array(lib === yup ? name.noUnknown() : name) })
+    assert.deepEqual((await readBack({ users: [user] }, codec)).json(), { users: [{ name: 'Ann' }] })
+  }
+  const name = z.object({ name: z.string() })
+  for (const codec of [
+    name.refine(async () => true),
+    name.transform((value) => ({ ...value, nonce: Math.random() })),
+    name.transform(({ name }) => ({ greeting: `Hello, ${name}` })),
+  ]) {
+    assert.deepEqual((await readBack(user, codec)).json(), { name: 'Ann' })
+  }
+  const hashed = name.extend({ password: z.string().optional() }).transform(({ password }) => ({
+    hash: password && password + Math.random(),
+  }))
+  assert.deepEqual((await readBack(user, hashed)).json(), { password: 'secret' })
+  await assert.rejects(readBack(user, strictCodec(name)), /field "password"/)
+  assert.deepEqual(user, { name: 'Ann', password: 'secret' })
+})
+
 test('a declared type accepts the forms of other writers, where nothing is lost', async () => {
   const cases = [
     [z.date(), '2026-01-31T14:00:00+01:00', new Date(ISO)],
@@ -163,7 +183,7 @@ test('a declared type accepts the forms of other writers, where nothing is lost'
     [z.union([z.date(), z.string()]), ISO, ISO],
   ]
   for (const [field, json, expected] of cases) {
-    const record = await readBack({ field: json }, null, z.object({ field }))
+    const record = await readBack(labelled({ field: json }), null, z.object({ field }))
     if (expected === undefined) assert.throws(() => record.value, { name: 'CodecError' })
     else assert.deepEqual(record.value, { field: expected })
   }
@@ -191,7 +211,7 @@ const foreign = (z, date) =>
 
 test('values of other languages are appended again without loss', async () => {
   for (const codec of [foreign(z, z.date()), foreign(z, z.coerce.date()), foreign(z3, z3.date())]) {
-    const { value } = await readBack(FOREIGN, null, codec)
+    const { value } = await readBack(labelled(FOREIGN), null, codec)
     assert.deepEqual((await readBack(value, codec)).json(), FOREIGN)
     assert.deepEqual((await readBack(value, null, WITH_LABELS)).json(), FOREIGN)
     assert.deepEqual((await readBack({ at: value.at }, null, WITH_LABELS)).json(), { at: FOREIGN.at })
@@ -200,10 +220,7 @@ test('values of other languages are appended again without loss', async () => {
   }
 })
 
-test('a label of a date or time can still stand for its value', async () => {
-  const { day, time, span } = FOREIGN
-  const record = await readBack({ day, time, span }, z.object({ day: z.any(), time: z.unknown(), span: z.any() }))
-  assert.deepEqual(record.json(), { day, time, span })
+test('the classes of dates and times refuse invalid text', () => {
   for (const [Class, wrong] of [
     [SqlDate, '2026-02-30'],
     [SqlTime, '24:00:00'],
@@ -216,11 +233,11 @@ test('a label of a date or time can still stand for its value', async () => {
 
 test('every value that a client returns finds its record as a parameter', async () => {
   const codec = foreign(z, z.date())
-  await queue('found', [FOREIGN])
+  await queue('found', [labelled(FOREIGN)])
   const [record] = await firstRecords('found', 1, { codec })
   await queue('copied', [record.value])
   const select = async (options) => (await client.select('SELECT * FROM found', options).all())[0]
-  const rows = [record.value, record.json(), record.row(), await select({ codec }), await select()]
+  const rows = [record.value, record.row(), await select({ codec }), await select()]
   const finds = async (stream, name, value) => {
     const found = await client.select(`SELECT 1 AS one FROM ${stream} WHERE "${name}" = $1`, [value]).all()
     assert.equal(found.length, 1, `${name} of ${stream} as ${JSON.stringify(String(value))}`)
@@ -234,7 +251,7 @@ test('every value that a client returns finds its record as a parameter', async 
 test('a codec converts rows, and an invalid row ends the query after the rows before it', async () => {
   await queue(
     'rows',
-    [1, 2, 'three', 4].map((n) => ({ n, price: { $numberDecimal: '1.50' } })),
+    [1, 2, 'three', 4].map((n) => ({ n, price: new Decimal('1.50') })),
   )
   const sum = z.object({ total: z.instanceof(Decimal), count: z.bigint() })
   const totals = client.select('SELECT SUM(price) AS total, COUNT(*) AS count FROM rows', { codec: sum })
@@ -262,23 +279,31 @@ test('the encoder of a field runs whatever the other fields are', async () => {
   })
   const upper = z.string().transform((text) => text.toUpperCase())
   const card = z.object({ card: secret })
-  for (const [codec, more] of [
+  for (const [codec, more, stored = more] of [
     [card.extend({ code: upper }), { code: 'x' }],
     [card.extend({ code: z.preprocess((text) => text || undefined, z.string().optional()) }), { code: 'X' }],
-    [card.extend({ code: z.string().default('X'), n: cents(z).default(1), m: cents(z).catch(1) }), {}],
-    [card.extend({ code: z.string().default('X') }).refine(({ code }) => code.length > 0), {}],
+    [
+      card.extend({ code: z.string().default('X'), n: cents(z).default(1), m: cents(z).catch(1) }),
+      {},
+      { code: 'X', n: 100, m: 100 },
+    ],
+    [card.extend({ code: z.string().default('X') }).refine(({ code }) => code.length > 0), {}, { code: 'X' }],
     [card.transform((value) => value), {}],
     [z.preprocess((value) => value, card), {}],
     [z.object({ card: secret.transform((text) => text) }), {}],
     [card.and(z.object({ code: upper })), { code: 'X' }],
-    [z.union([z.object({ n: z.int() }), card.extend({ code: upper, n: z.int().default(1) })]), { code: 'X' }],
+    [
+      z.union([z.object({ n: z.int() }), card.extend({ code: upper, n: z.int().default(1) })]),
+      { code: 'X' },
+      { code: 'X', n: 1 },
+    ],
     [
       z.discriminatedUnion('t', [z.object({ t: z.literal(1) }), card.extend({ t: z.literal(2), code: upper })]),
       { t: 2, code: 'X' },
     ],
-    [z.lazy(() => card.extend({ day: z.date() })), { day: { $date: '2026-01-31' } }],
+    [z.lazy(() => card.extend({ day: z.date() })), { day: new SqlDate('2026-01-31') }, { day: FOREIGN.day }],
   ]) {
-    assert.deepEqual((await readBack({ card: '4111', ...more }, codec)).json(), { card: 'hidden:4111', ...more })
+    assert.deepEqual((await readBack({ card: '4111', ...more }, codec)).json(), { card: 'hidden:4111', ...stored })
   }
 })
 
@@ -374,7 +399,7 @@ test('a strict codec notices the loss of private state', async () => {
 test('the integers of a row are appended as integers', async () => {
   const big = { $numberLong: '9007199254740993' }
   const json = { id: big, list: [big], inner: { id: big } }
-  await queue('integers', [json])
+  await queue('integers', [labelled(json)])
   const [[record], [row]] = [await firstRecords('integers', 1), await client.select('SELECT * FROM integers').all()]
   for (const given of [row, record.row()]) assert.deepEqual((await readBack(given, null, WITH_LABELS)).json(), json)
   assert.deepEqual((await readBack(JSON.parse(JSON.stringify(row)), null, null)).json().list, [big.$numberLong])

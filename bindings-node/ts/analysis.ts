@@ -1,10 +1,8 @@
 /** The analysis of a Standard Schema, which the standard itself does not describe. */
 import { types } from 'node:util'
 
-import { watchingMembers, watchingNames } from './event-types.js'
 import { nativeOf } from './labels.js'
 import { ANY, convertingAbsence, deferred, object, orEmpty, union, type Shape } from './shapes.js'
-import type { StandardSchema, Validation } from './standard-schema.js'
 
 /** Beyond this many parts, the rest is analysed on demand. A schema's getters can create parts without end. */
 const MAX_PARTS = 1000
@@ -13,10 +11,10 @@ const MAX_PARTS = 1000
 export type Describer = (schema: never, analysis: Analysis) => Shape | undefined
 
 /**
- * An `append` checks its record by the schema's own rules. A `read` also watches event types, and a `lenientRead` also
- * takes the forms of other writers for an absent field. A `retry` converts values for the hidden types.
+ * An `append` checks its record by the schema's own rules. A `read` also takes the forms of other writers for an
+ * absent field. A `retry` converts values for the hidden types.
  */
-export type Purpose = 'append' | 'read' | 'lenientRead' | 'retry'
+export type Purpose = 'append' | 'read' | 'retry'
 
 export class Analysis {
   readonly shape: Shape
@@ -34,6 +32,8 @@ export class Analysis {
   hasChoices = false
   /** Whether a part has a default. */
   hasDefaults = false
+  /** Whether a union has several members that are objects, and no discriminator. */
+  hasUntaggedUnion = false
   /** The parts that `shape.read` has had to skip. Read again when they have resolved. */
   readonly pending: Promise<unknown>[] = []
   /** The names of all declared fields, at any depth. */
@@ -45,12 +45,7 @@ export class Analysis {
   constructor(schema: unknown, describe: Describer, purpose: Purpose) {
     this.#purpose = purpose
     this.#describe = describe
-    const shape = this.of(schema)
-    this.shape = this.#isRead ? watchingNames(shape) : shape
-  }
-
-  get #isRead(): boolean {
-    return this.#purpose === 'read' || this.#purpose === 'lenientRead'
+    this.shape = this.of(schema)
   }
 
   /** Returns the shape of a part. */
@@ -106,7 +101,7 @@ export class Analysis {
     for (const name of Object.keys(fields)) this.fieldNames.add(name)
     const shapes = new Map(Object.entries(fields).map(([name, schema]) => [name, this.of(schema)]))
     const shape = object(shapes, rest === undefined ? undefined : this.of(rest))
-    return this.#purpose === 'lenientRead' ? convertingAbsence(shape, shapes) : shape
+    return this.#purpose === 'read' ? convertingAbsence(shape, shapes) : shape
   }
 
   /** Returns the shape of a part that replaces a missing value. */
@@ -118,13 +113,9 @@ export class Analysis {
   /** Returns the shape of a union of these parts. */
   union(schemas: readonly unknown[], hasDiscriminator: boolean): Shape {
     const members = this.all(schemas)
-    if (hasDiscriminator || !this.#isRead) return union(members)
-    // The application's code must not run again, so then the types alone decide.
-    const accepts = (index: number, stored: unknown) => {
-      const standard = (schemas[index] as StandardSchema<unknown>)['~standard']
-      return !this.isPure || !(standard.validate(members[index]!.read(stored)) as Validation<unknown>).issues
-    }
-    return watchingMembers(union(members), members, accepts)
+    const objects = members.filter((member) => member.fields !== undefined || !member.keepsPrimitives)
+    if (!hasDiscriminator && objects.length > 1) this.hasUntaggedUnion = true
+    return union(members)
   }
 
   #add(schema: unknown): Shape {

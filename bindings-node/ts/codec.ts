@@ -5,7 +5,7 @@ import { encodeFields, type Encoded } from './fields.js'
 import { nativeContentOf, withLabels } from './labels.js'
 import { withLongNumbers } from './long-numbers.js'
 import type { RecordId } from './record-id.js'
-import { SchemaCodec, isThenable, type AppendRules } from './schema-codec.js'
+import { SchemaCodec, isThenable } from './schema-codec.js'
 import { textOfIssues, type StandardSchema, type Validation } from './standard-schema.js'
 import { AsyncValue, Validations, type MaybeAsync } from './validations.js'
 import { describe, isBytes, messageOf, refuse } from './values.js'
@@ -62,40 +62,17 @@ export interface Conversions {
   store(value: unknown): unknown
 }
 
-type Rules = AppendRules & { isLenient?: boolean }
-
-/** The schema and the rules behind each result of `withRules`. */
-const adjusted = new WeakMap<object, [StandardSchema<unknown>, Rules]>()
+/** The schema behind each result of `strictCodec`. */
+const strictSchemas = new WeakMap<object, StandardSchema<unknown>>()
 
 /**
  * Returns a codec that refuses every value that the schema would not read back equal. The schema alone also accepts
  * what it normalises or drops, such as a string before `trim` or an undeclared field.
  */
 export function strictCodec<T>(schema: StandardSchema<T>): StandardSchema<T> {
-  return withRules('strictCodec', schema, { isStrict: true })
-}
-
-/**
- * Returns a codec that stores the defaults of missing fields. With the schema alone, each read computes them again, so
- * a generated id or a changed default differs between readers. It combines with {@link strictCodec}.
- */
-export function storeDefaults<T>(schema: StandardSchema<T>): StandardSchema<T> {
-  return withRules('storeDefaults', schema, { storesDefaults: true })
-}
-
-/**
- * Returns a codec that reads `null` for an optional field without a default, and a missing field for a nullable one, as
- * other languages and SQL write them. It needs zod or valibot, and does not change appends.
- */
-export function lenientCodec<T>(schema: StandardSchema<T>): StandardSchema<T> {
-  return withRules('lenientCodec', schema, { isLenient: true })
-}
-
-function withRules<T>(call: string, schema: StandardSchema<T>, rules: Rules): StandardSchema<T> {
-  if (!isSchema(schema)) throw refuse(`${call} takes a Standard Schema, not this ${describe(schema)}`)
-  const [original, earlier] = adjusted.get(schema) ?? [schema, {}]
+  if (!isSchema(schema)) throw refuse(`strictCodec takes a Standard Schema, not this ${describe(schema)}`)
   const codec = { '~standard': schema['~standard'] }
-  adjusted.set(codec, [original, { ...earlier, ...rules }])
+  strictSchemas.set(codec, strictSchemas.get(schema) ?? schema)
   return codec
 }
 
@@ -124,10 +101,11 @@ export function conversionsOf(codec: unknown): Conversions | undefined {
 }
 
 function withSchema(schema: StandardSchema<unknown>): Conversions {
-  const [original, rules] = adjusted.get(schema) ?? [schema, {}]
+  const original = strictSchemas.get(schema) ?? schema
+  const rules = { isStrict: original !== schema }
   const codec = SchemaCodec.of(original, 'append')
   const encode = refusing((value) => codec.encode(value, rules), throwSchemaException)
-  const decode = validator(original, rules)
+  const decode = validator(original)
   const store = refusing((value) => codec.store(value))
   if (!codec.mayWait) return { encode, decode, store }
   const validations = new Validations()
@@ -193,13 +171,11 @@ function decoder(codec: Codec<unknown>): Decoder {
   }
 }
 
-function validator(schema: StandardSchema<unknown>, { isLenient }: Rules): Decoder {
-  const codec = SchemaCodec.of(schema, isLenient ? 'lenientRead' : 'read')
+function validator(schema: StandardSchema<unknown>): Decoder {
+  const codec = SchemaCodec.of(schema, 'read')
   const valueOf = (record: Stored, result: Validation<unknown>): unknown => {
     if (!result.issues) return result.value
-    const needsLeniency = !isLenient && SchemaCodec.of(schema, 'lenientRead').convertsAbsenceOf(record.json())
-    const advice = needsLeniency ? '; lenientCodec(schema) reads null and a missing field alike' : ''
-    throw invalid(record, textOfIssues(result.issues) + advice, result.issues)
+    throw invalid(record, textOfIssues(result.issues), result.issues)
   }
   const valueLater = (record: Stored, result: Promise<Validation<unknown>>) =>
     result.then(

@@ -54,6 +54,15 @@ export function repeatedOf(
     : (conversions.find(({ path }) => String(path) === String(paths[0])) ?? conversions[0])
 }
 
+/** Whether `other` differs from `read` in a type, or in a part in which `again` does not. */
+export function differsBeyond(read: unknown, other: unknown, again: unknown): boolean {
+  const names = new Set<string>()
+  const differences = [...conversionsIn(read, other, names), ...conversionsIn(other, read, names)]
+  return differences.some(
+    ({ path }) => changesType(read, other, path) || !differenceOf(partAt(read, path), partAt(again, path)),
+  )
+}
+
 /** Whether a part of a value is read back with another type. */
 export function changesType(given: unknown, read: unknown, path: Path): boolean {
   return describe(partAt(given, path)) !== describe(partAt(read, path))

@@ -1,8 +1,6 @@
 /** Compares a value with the one that a codec reads back. */
 import { isDeepStrictEqual, types } from 'node:util'
 
-import { labelNameOf, nativeOf } from './labels.js'
-import { SqlDate, SqlInterval, SqlText, SqlTime } from './sql-times.js'
 import type { Path } from './standard-schema.js'
 import { copyStoredForms } from './stored-forms.js'
 import { hasHiddenContent, isBytes, isOpaque, isPlain } from './values.js'
@@ -32,10 +30,6 @@ export function differenceOf(given: unknown, read: unknown, fieldNames = NO_NAME
   if (isPlain(given) && isPlain(read)) return inFields(given, read, fieldNames, depth + 1)
   if (typeof given !== 'object' || given === null) return unless(Object.is(given, read), given, read)
   const inner = (one: unknown, other: unknown) => differenceOf(one, other, fieldNames, depth + 1)
-  if (isTimeLabel(given)) {
-    const isSame = read instanceof SqlText ? isDeepStrictEqual(given, read.stored()) : !inner(nativeOf(given), read)
-    return unless(isSame, given, read)
-  }
   if (typeof read !== 'object' || read === null) return { path: [], given, read }
   if (Array.isArray(given)) {
     if (!Array.isArray(read) || read.length !== given.length) return { path: [], given, read }
@@ -122,19 +116,6 @@ function inFields(given: Fields, read: Fields, fieldNames: ReadonlySet<string>, 
     if (difference) return below(name, difference)
   }
   return undefined
-}
-
-const TIME_LABELS = new Map<unknown, (text: string) => boolean>([
-  ['$date', SqlDate.isValid],
-  ['$time', SqlTime.isValid],
-  ['$interval', SqlInterval.isValid],
-])
-
-/** Whether a value is the label of a `DATE`, `TIME` or `INTERVAL`. It equals the native value that it stands for. */
-function isTimeLabel(value: object): boolean {
-  const name = isPlain(value) ? labelNameOf(value) : undefined
-  const text = name && (value as Fields)[name]
-  return typeof text === 'string' && TIME_LABELS.get(name)?.(text) === true
 }
 
 function hasJson(value: object): value is { toJSON(): unknown } {

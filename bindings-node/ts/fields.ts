@@ -4,6 +4,7 @@
 import { types } from 'node:util'
 
 import { HStreamError } from './errors.js'
+import { labelRefusalOf } from './label-forms.js'
 import { SqlText } from './sql-times.js'
 import { nativeLabelOf, storedBinary, storedInteger } from './stored-forms.js'
 import { encodeStruct } from './struct-encoder.js'
@@ -25,16 +26,16 @@ export function encodeFields(stored: unknown): Encoded {
   if (!isPlain(stored)) {
     throw refuse(`a typed record is stored as an object with fields or as bytes, not as ${describe(stored)}`)
   }
-  return { payload: encodeStruct(stored) ?? hrecordJson(stored), hrecord: true }
+  return { payload: encodeStruct(stored, true) ?? hrecordJson(stored, true), hrecord: true }
 }
 
-/** Times, decimals and bytes get their type labels. */
-export function hrecordJson(payload: object): string {
+/** Times, decimals and bytes get their type labels. With `hasLabels`, the payload is a result of `withLabels`. */
+export function hrecordJson(payload: object, hasLabels = false): string {
   let text: string | undefined
   try {
     text = isJson(payload, 0) ? JSON.stringify(payload) : undefined
     // Only half a surrogate pair is written as such an escape.
-    if (text === undefined || text.includes('\\ud')) text = JSON.stringify(payload, converter())
+    if (text === undefined || text.includes('\\ud')) text = JSON.stringify(payload, converter(hasLabels))
   } catch (error) {
     if (error instanceof HStreamError) throw error
     throw refuse(`the payload cannot be written as JSON: ${(error as Error).message}`)
@@ -51,13 +52,13 @@ function isJson(value: unknown, depth: number): boolean {
   if (Array.isArray(value)) return value.every((item) => isJson(item, depth + 1))
   if (!isPlain(value)) return false
   for (const name in value) {
-    if (!isJson(value[name], depth + 1)) return false
+    if (name[0] === '$' || !isJson(value[name], depth + 1)) return false
   }
   return true
 }
 
 /** A replacer for one call of `JSON.stringify`, which has applied `toJSON` to each value already. */
-function converter(): (this: Record<string, unknown>, name: string, value: unknown) => unknown {
+function converter(hasLabels: boolean): (this: Record<string, unknown>, name: string, value: unknown) => unknown {
   const paths = new Map<unknown, string>()
   // The same result for the same source, so that `JSON.stringify` finds cycles.
   const converted = new Map<object, unknown>()
@@ -82,6 +83,10 @@ function converter(): (this: Record<string, unknown>, name: string, value: unkno
     if (typeof value === 'symbol' || (typeof value === 'function' && isItem)) fail(`it is a ${typeof value}`)
     if (typeof value !== 'object' || value === null) return value
     const result = converted.get(value) ?? convertObject(value, fail)
+    // `withLabels` has checked everything but the results of `toJSON`.
+    const isChecked = parent === undefined || (hasLabels && given === original)
+    const reason = isChecked || Array.isArray(result) ? undefined : labelRefusalOf(result)
+    if (reason !== undefined) throw refuse(`field ${JSON.stringify(path)} cannot be stored: ${reason}`)
     converted.set(value, result)
     paths.set(result, path)
     return result

@@ -7,10 +7,11 @@ import { types } from 'node:util'
 
 import { Decimal } from './decimal.js'
 import { native } from './errors.js'
+import { labelRefusalOf } from './label-forms.js'
 import { LongNumber } from './long-numbers.js'
 import { binding } from './native.js'
 import { rowsOf } from './row-values.js'
-import { SqlText } from './sql-times.js'
+import { SqlInterval, SqlText, SqlTime } from './sql-times.js'
 import { textOfPath, type Path } from './standard-schema.js'
 import { nativeLabelOf, parseDate, storedInteger } from './stored-forms.js'
 import { withJsonForRow } from './to-json.js'
@@ -30,14 +31,19 @@ export function withLabels(value: unknown, path: Path = []): unknown {
   if (types.isDate(value)) throw unstorable(path, 'the Date is invalid')
   if (typeof (value as { toJSON?: unknown }).toJSON === 'function') return value
   if (types.isSet(value)) return labelItems([...value], path)
-  if (types.isMap(value)) return new Map(Array.from(value, ([key, item]) => [key, inner(item, String(key), path)]))
+  if (types.isMap(value)) {
+    refuseLabelForm(Object.fromEntries(value), path)
+    return new Map(Array.from(value, ([key, item]) => [key, inner(item, String(key), path)]))
+  }
   if (hasHiddenContent(value)) return value
   const copy = { ...value }
   return labelFields(copy, copy, path)
 }
 
 function labelFields(fields: Record<string, unknown>, copy: Record<string, unknown> | undefined, path: Path): object {
+  let isChecked = false
   for (const name in fields) {
+    if (!isChecked && name[0] === '$') isChecked = refuseLabelForm(fields, path)
     const field = fields[name]
     if (typeof field === 'string' || typeof field === 'number' || typeof field === 'boolean') continue
     const labelled = inner(field, name, path)
@@ -45,6 +51,13 @@ function labelFields(fields: Record<string, unknown>, copy: Record<string, unkno
     else if (labelled !== field) (copy ??= { ...fields })[name] = labelled
   }
   return copy ?? fields
+}
+
+/** A whole record is never a label. */
+function refuseLabelForm(object: object, path: Path): true {
+  const reason = path.length > 0 ? labelRefusalOf(object) : undefined
+  if (reason !== undefined) throw unstorable(path, reason)
+  return true
 }
 
 function labelItems(items: unknown[], path: Path): unknown[] {
@@ -155,8 +168,9 @@ function valueOfText(label: string, text: string): unknown {
     case '$date':
       return text.length === 10 ? parseDate(text) : undefined
     case '$time':
+      return SqlTime.isValid(text) ? text : undefined
     case '$interval':
-      return text
+      return SqlInterval.isValid(text) ? text : undefined
   }
   return undefined
 }

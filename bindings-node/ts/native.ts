@@ -215,6 +215,7 @@ interface Binding {
   appendOptions(): string[]
   payloadRow(payload: Buffer, isHrecord: boolean): string
   hrecordPayload(json: string): Buffer
+  labelRefusal(json: string): string | null
   errorKinds(): { name: string; className: string; number: number; doc: string }[]
   receiveLogs(port: NativePort, to: number, level: string, isDefault: boolean): void
   leaveAtExit(consumers: NativeConsumer[]): void

@@ -32,8 +32,8 @@ export interface ReceivedRecord<T = unknown> {
   readonly key: string
   /** The payload; for an HRecord, its encoded form. It is a view into the batch: copy it to keep only this record. */
   readonly payload: Buffer
-  /** Names and values, ordered by name. OpenTelemetry's `extract` finds the W3C trace context and baggage in this list. */
-  readonly attributes: ReadonlyArray<readonly [string, string]>
+  /** The pairs of names and values, ordered by name. Each value is also a property, as in `attributes.tenant`. */
+  readonly attributes: ReceivedAttributes
   /** The payload type. */
   readonly type: 'raw' | 'hrecord'
   /**
@@ -88,9 +88,12 @@ export interface ReceivedRecord<T = unknown> {
   reject(reason: unknown): void
 }
 
-type Attributes = ReadonlyArray<readonly [string, string]>
+type Pairs = ReadonlyArray<readonly [string, string]>
 
-const NO_ATTRIBUTES: Attributes = Object.freeze([])
+/** A name that every array has, such as `length` or `filter`, needs {@link ReceivedRecord.attribute}. So does a number. */
+export type ReceivedAttributes = ReadonlyArray<readonly [string, string]> & Readonly<Record<string, string | undefined>>
+
+const NO_ATTRIBUTES = Object.freeze(withNames([]))
 
 /** The constructor behind `Buffer.subarray`, which is twice as fast without that method's argument checks. */
 const BufferView = Reflect.get(Buffer, Symbol.species) as new (
@@ -122,14 +125,21 @@ export class BatchRecord<T> implements ReceivedRecord<T> {
   declare readonly id: RecordId
   declare readonly key: string
   declare readonly payload: Buffer
-  declare readonly attributes: Attributes
+  declare readonly attributes: ReceivedAttributes
   declare readonly type: 'raw' | 'hrecord'
   /** An own property, so that it survives destructuring and `{...record}`. */
   declare readonly json: () => unknown
   #origin: Origin
   #index: number
 
-  constructor(id: RecordId, key: string, payload: Buffer, attributes: Attributes, origin: Origin, index: number) {
+  constructor(
+    id: RecordId,
+    key: string,
+    payload: Buffer,
+    attributes: ReceivedAttributes,
+    origin: Origin,
+    index: number,
+  ) {
     this.#origin = origin
     this.#index = index
     this.id = id
@@ -265,7 +275,7 @@ export function recordsOf<T>(batch: NativeBatch, origin: Origin): ReceivedRecord
       recordIds[index]!,
       keys === undefined ? '' : content.toString('utf8', keys[2 * index], keys[2 * index + 1]),
       new BufferView(buffer, byteOffset + start, payloads[2 * index + 1]! - start),
-      lists === undefined ? NO_ATTRIBUTES : withTraceContext(lists[index]!),
+      lists === undefined ? NO_ATTRIBUTES : withNames(lists[index]!),
       origin,
       index,
     )
@@ -276,12 +286,10 @@ export function recordsOf<T>(batch: NativeBatch, origin: Origin): ReceivedRecord
 /** Whether a value is a record that this package has delivered. @internal */
 export const isReceived = (value: unknown): value is BatchRecord<unknown> => value instanceof BatchRecord
 
-const TRACE_ATTRIBUTES = ['traceparent', 'tracestate', 'baggage']
-
-/** OpenTelemetry reads `carrier[name]`. The properties are not enumerable, so the list compares and prints as any other. */
-export function withTraceContext(attributes: Attributes): Attributes {
-  for (const [name, value] of attributes) {
-    if (TRACE_ATTRIBUTES.includes(name)) Object.defineProperty(attributes, name, { value })
+/** The properties are not enumerable, so the list compares and prints as any other. @internal */
+export function withNames(pairs: Pairs): ReceivedAttributes {
+  for (const [name, value] of pairs) {
+    if (!(name in pairs) && String(Number(name)) !== name) Object.defineProperty(pairs, name, { value })
   }
-  return attributes
+  return pairs as ReceivedAttributes
 }

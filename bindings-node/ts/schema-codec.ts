@@ -2,34 +2,26 @@
 import { types } from 'node:util'
 
 import { Analysis, type Describer } from './analysis.js'
-import { changesType, conversionsIn, repeatedOf } from './conversions.js'
-import { withDefaults } from './defaults.js'
+import { changesType, conversionsIn, differsBeyond, repeatedOf } from './conversions.js'
+import { withDefaults, withoutDropped } from './declared-fields.js'
 import { differenceOf, snapshotOf, type Difference } from './equality.js'
 import { withCause } from './errors.js'
 import { encodeFields, hrecordJson, type Encoded } from './fields.js'
 import { HiddenTypes } from './hidden-types.js'
 import { labelNameOf, nativeContentOf, unstorable, withLabels } from './labels.js'
-import { Fit } from './shapes.js'
-import {
-  pathOf,
-  textOfIssues,
-  textOfPath,
-  type Issue,
-  type Path,
-  type StandardSchema,
-  type Validation,
-} from './standard-schema.js'
+import { pathOf, textOfIssues, type Issue, type Path, type StandardSchema, type Validation } from './standard-schema.js'
 import { copyStoredForms, rememberedDates } from './stored-forms.js'
 import { describeValibot } from './valibot.js'
 import { AsyncValue, promiseOf, type MaybeAsync } from './validations.js'
 import { describe, isPlain, messageOf, refuse } from './values.js'
-import { warn } from './warnings.js'
 import { zodEncoder, zodValidation, type Validate } from './zod-runs.js'
 import { describeZod3, describeZod4, type Zod4 } from './zod.js'
 
 type Result = Validation<unknown>
 type Schema = StandardSchema<unknown> & Partial<Zod4>
 
+const OTHER_MEMBER =
+  'the value would be read as a member of its union that lacks this field; give each member a literal field, and use z.discriminatedUnion or v.variant'
 const CONVERTED_TWICE =
   'the schema would read it back as another value, which is 0 or which it converts again; convert in both directions, as z.codec does, or give the producer a schema of the input type'
 
@@ -37,14 +29,15 @@ const CONVERTED_TWICE =
 export interface AppendRules {
   /** Refuse it if it loses or changes anything. */
   isStrict?: boolean
-  /** Store the fields that the schema has added. */
-  storesDefaults?: boolean
+  /** Whether the value has got the defaults of the schema. */
+  hasDefaults?: boolean
+  /** Whether it has also lost the fields that the schema drops. */
+  isTrimmed?: boolean
 }
 
 const codecs = {
   append: new WeakMap<object, SchemaCodec>(),
   read: new WeakMap<object, SchemaCodec>(),
-  lenientRead: new WeakMap<object, SchemaCodec>(),
 }
 
 export class SchemaCodec {
@@ -55,8 +48,6 @@ export class SchemaCodec {
   readonly #encoder: Validate | undefined
   /** Whether the analysis knows the fields and defaults of this library. */
   readonly #isDescribed: boolean
-  #hasWarned = false
-  #hasWarnedOfDefault = false
 
   private constructor(schema: Schema, purpose: keyof typeof codecs) {
     const describer = describerOf(schema)
@@ -86,11 +77,6 @@ export class SchemaCodec {
     const dates = rememberedDates()
     const input = this.#read(stored)
     return this.#analysis.hasHiddenTypes ? this.#validateTwice(stored, input, dates) : this.#validate(input, dates)
-  }
-
-  /** Whether a record fits the types only after a conversion between null and a missing field. */
-  convertsAbsenceOf(stored: unknown): boolean {
-    return this.#analysis.shape.fit(stored) === Fit.OtherAbsence
   }
 
   #read(stored: unknown): unknown {
@@ -155,31 +141,25 @@ export class SchemaCodec {
     const decide = (result: Result) => {
       if (result.issues || !issues.every((issue) => changesType(value, result.value, pathOf(issue))))
         throw misfit(issues)
-      return this.#withDefaults(value, result.value, rules) ?? encoded
+      return this.#revised(value, result.value, rules) ?? encoded
     }
-    const result = this.#readBack(stored, encoded)
-    return isThenable(result) ? new AsyncValue(result.then((result) => promiseOf(decide(result)))) : decide(result)
+    return whenDone(this.#readBack(stored, encoded), decide)
   }
 
   #checked(value: unknown, input: unknown, rules: AppendRules): MaybeAsync<Encoded> {
     const stored = withLabels(input)
     const encoded = encodeFields(stored)
     const result = this.#readBack(stored, encoded)
-    return isThenable(result)
-      ? this.#comparedLater(snapshotOf(value), result, encoded, rules)
-      : this.#compared(value, result, encoded, rules)
+    const given = isThenable(result) ? snapshotOf(value) : value
+    return whenDone(result, (result) => this.#compared(given, result, encoded, rules))
   }
 
   #readBack(stored: unknown, { payload }: Encoded): Result | Promise<Result> {
     // Only plain JSON is encoded as bytes. The application's code gets a copy, which it may change.
     const isShared = typeof payload !== 'string' && this.#analysis.isPure
     return this.decode(
-      isShared ? stored : JSON.parse(typeof payload === 'string' ? payload : hrecordJson(stored as object)),
+      isShared ? stored : JSON.parse(typeof payload === 'string' ? payload : hrecordJson(stored as object, true)),
     )
-  }
-
-  #comparedLater(value: unknown, result: Promise<Result>, encoded: Encoded, rules: AppendRules): AsyncValue<Encoded> {
-    return new AsyncValue(result.then((result) => promiseOf(this.#compared(value, result, encoded, rules))))
   }
 
   #compared(value: unknown, result: Result, encoded: Encoded, rules: AppendRules): MaybeAsync<Encoded> {
@@ -187,33 +167,46 @@ export class SchemaCodec {
     const difference = differenceOf(value, result.value, this.#analysis.fieldNames)
     if (difference && rules.isStrict) throw unstorable(difference.path, reasonFor(difference))
     const accepted = difference ? this.#convertedOnce(value, result.value, encoded) : encoded
-    if (!(accepted instanceof AsyncValue)) return this.#withDefaults(value, result.value, rules) ?? accepted
-    return new AsyncValue(
-      accepted.promise.then(() => promiseOf(this.#withDefaults(value, result.value, rules) ?? encoded)),
-    )
+    const revised = () => this.#revised(value, result.value, rules, difference !== undefined) ?? encoded
+    return accepted instanceof AsyncValue
+      ? new AsyncValue(accepted.promise.then(() => promiseOf(revised())))
+      : revised()
   }
 
-  /** Returns the payload with the defaults that `read` has, if the rules ask for them. Otherwise warns about the first. */
-  #withDefaults(value: unknown, read: unknown, rules: AppendRules): MaybeAsync<Encoded> | undefined {
+  /** Returns another payload if the schema adds fields to the value, or drops some. */
+  #revised(value: unknown, read: unknown, rules: AppendRules, mayDrop = true): MaybeAsync<Encoded> | undefined {
     const { hasDefaults, fieldNames } = this.#analysis
-    if ((this.#isDescribed && !hasDefaults) || (this.#hasWarnedOfDefault && !rules.storesDefaults)) return undefined
-    const filled = withDefaults(value, read, (path: Path) => {
-      const step = path.at(-1)
-      // A transform has computed the field.
-      if (this.#isDescribed && typeof step === 'string' && !fieldNames.has(step)) return false
-      if (!rules.storesDefaults) this.#warnOfDefault(path)
-      return rules.storesDefaults === true
-    })
-    return filled === value ? undefined : this.encode(filled, { ...rules, storesDefaults: false })
+    if (!rules.hasDefaults && (hasDefaults || !this.#isDescribed)) {
+      // A transform has computed the other fields.
+      const isDefault = (step: unknown) => !this.#isDescribed || typeof step !== 'string' || fieldNames.has(step)
+      const filled = withDefaults(value, read, (path) => isDefault(path.at(-1)))
+      if (filled !== value) return this.encode(filled, { ...rules, hasDefaults: true })
+    }
+    if (!mayDrop || rules.isTrimmed) return undefined
+    const dropped = new Map<string, Path>()
+    withoutDropped(value, read, (name, path) => void dropped.set(name, [...path, name]))
+    return dropped.size === 0 ? undefined : this.#trimmed(value, read, [...dropped], rules)
   }
 
-  #warnOfDefault(path: Path): void {
-    if (this.#hasWarnedOfDefault) return
-    this.#hasWarnedOfDefault = true
-    warn(
-      `the default of field "${textOfPath(path)}" is not stored, so each reader computes its own and SQL sees none; ` +
-        'append with the codec storeDefaults(schema), or append the result of parse',
-    )
+  /** Omits each field that `read` lacks, unless the schema needs it, as the input of a transform is needed. */
+  #trimmed(value: unknown, read: unknown, dropped: [string, Path][], rules: AppendRules): MaybeAsync<Encoded> {
+    const [next, ...rest] = dropped
+    if (next === undefined) return this.encode(value, { ...rules, hasDefaults: true, isTrimmed: true })
+    const [name, path] = next
+    const { fieldNames, hasUntaggedUnion } = this.#analysis
+    const shorter = withoutDropped(value, read, (other) => other === name)
+    const decide = (isNeeded: boolean) => {
+      if (!isNeeded && hasUntaggedUnion && fieldNames.has(name)) throw unstorable(path, OTHER_MEMBER)
+      return this.#trimmed(isNeeded ? value : shorter, read, rest, rules)
+    }
+    return whenDone(this.#repeat(shorter, true), (without) => {
+      if (without.issues) return decide(true)
+      if (!differsBeyond(read, without.value, read)) return decide(false)
+      // A transform may add a time or a random id, which differs at each reading.
+      return whenDone(this.#repeat(value, true), (again) =>
+        decide(differsBeyond(read, without.value, again.issues ? read : again.value)),
+      )
+    })
   }
 
   /** Accepts a value that is read back differently, unless another round trip would change the same part again. */
@@ -221,14 +214,6 @@ export class SchemaCodec {
     const all = [...conversionsIn(value, read, this.#analysis.fieldNames)]
     const getter = all.find(({ isGetter }) => isGetter)
     if (getter) throw unstorable(getter.path, 'it is a getter of a class; pass an object with this field')
-    const dropped = all.find((each) => each.read === undefined)
-    if (dropped && !this.#hasWarned) {
-      this.#hasWarned = true
-      warn(
-        `the schema does not read back field "${textOfPath(dropped.path)}", which may still be stored; ` +
-          'remove it before the append, or refuse such values with strictCodec(schema)',
-      )
-    }
     const conversions = all.filter((each) => each.read !== undefined)
     if (conversions.length === 0) return encoded
     const decide = (again: Result) => {
@@ -236,16 +221,15 @@ export class SchemaCodec {
       if (repeated) throw unstorable(repeated.path, CONVERTED_TWICE)
       return encoded
     }
-    const again = this.#repeat(read)
-    return isThenable(again) ? new AsyncValue(again.then(decide)) : decide(again)
+    return whenDone(this.#repeat(read), decide)
   }
 
   /** Returns the result of a round trip. An exception counts as an issue of the whole value. */
-  #repeat(value: unknown): Result | Promise<Result> {
+  #repeat(value: unknown, mayBeInput = false): Result | Promise<Result> {
     const failed = (error: unknown): Result => ({ issues: [{ message: messageOf(error) }] })
     const readBack = (input: Result) => {
-      if (input.issues) return input
-      const stored = withLabels(input.value)
+      if (input.issues && !mayBeInput) return input
+      const stored = withLabels(input.issues ? value : input.value)
       return this.#readBack(stored, encodeFields(stored))
     }
     try {
@@ -263,6 +247,13 @@ export function isThenable<T>(result: T | Promise<T>): result is Promise<T> {
   return typeof (result as Promise<T>).then === 'function'
 }
 
+function whenDone(
+  result: Result | Promise<Result>,
+  next: (result: Result) => MaybeAsync<Encoded>,
+): MaybeAsync<Encoded> {
+  return isThenable(result) ? new AsyncValue(result.then((result) => promiseOf(next(result)))) : next(result)
+}
+
 function describerOf(schema: Schema): Describer {
   const { vendor } = schema['~standard'] as { vendor?: string }
   if (vendor === 'zod') return schema._zod ? describeZod4 : describeZod3
@@ -276,9 +267,6 @@ function misfit(issues: readonly Issue[]): Error {
 /** The values stay out of the message, because they may be secrets. */
 function reasonFor({ given, read }: Difference): string {
   if (read === undefined) return 'the schema would not read it back; remove the field, or add it to the schema'
-  if (isPlain(given) && labelNameOf(given) !== undefined) {
-    return 'it has the form of a type label, and would be read back as that type; pass the value itself, or declare the object in the schema'
-  }
   const change =
     describe(given) === describe(read) ? 'another value' : `${describe(read)} instead of ${describe(given)}`
   return `the schema would read it back as ${change}; declare its exact type, and convert only in both directions, as z.codec does`

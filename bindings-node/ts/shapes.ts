@@ -32,8 +32,6 @@ export interface Shape {
   readonly keepsPrimitives?: boolean
   /** The fields of an object that declares no others. */
   readonly fields?: ReadonlyMap<string, Shape> | undefined
-  /** Returns the fields that the shape declares for a stored object. */
-  declared?(stored: unknown): ReadonlyMap<string, Shape> | undefined
   /** Whether the schema replaces a missing value. */
   readonly hasDefault?: boolean | undefined
   /** Whether an object converts between null and a missing field. */
@@ -166,7 +164,6 @@ export function orEmpty(shape: Shape, empty: undefined | null): Shape {
     read: (stored) => (stored === empty ? stored : shape.read(stored)),
     keepsPrimitives: shape.keepsPrimitives,
     hasDefault: shape.hasDefault,
-    declared: (stored) => shape.declared?.(stored),
   }
 }
 
@@ -184,8 +181,6 @@ export function union(members: readonly Shape[]): Shape {
   return {
     fit: (stored) => best(stored)[1],
     read: (stored) => best(stored)[0].read(stored),
-    declared: (stored) =>
-      best(stored)[0].declared?.(stored) ?? members.map((member) => member.declared?.(stored)).find(Boolean),
     keepsPrimitives: members.every((member) => member.keepsPrimitives),
   }
 }
@@ -265,7 +260,6 @@ export function object(fields: ReadonlyMap<string, Shape>, rest?: Shape): Shape 
       return worst(Object.keys(stored), (name) => (fields.has(name) ? Fit.Exact : rest.fit(stored[name])), fit)
     },
     read: (stored) => (isObject(stored) ? mapFields(stored, readField) : nativeOf(stored)),
-    declared: () => (fields.size > 0 || rest === undefined ? fields : undefined),
     fields: rest === undefined ? fields : undefined,
     keepsPrimitives: true,
   }
@@ -330,6 +324,5 @@ export function deferred(make: () => Shape): Shape {
   return {
     fit: (stored) => (shape ??= make()).fit(stored),
     read: (stored) => (shape ??= make()).read(stored),
-    declared: (stored) => (shape ??= make()).declared?.(stored),
   }
 }

@@ -2,6 +2,7 @@
  * Encodes ordinary objects as a protobuf `Struct`, with the same bytes as the core. Reading an object's fields through
  * the native module, or as JSON text, costs several times as much.
  */
+import { LABEL_NAME } from './label-forms.js'
 import { nativeLabelOf } from './stored-forms.js'
 import { MAX_BYTES_PER_UNIT, writeUtf8 } from './utf8.js'
 import { isPlain } from './values.js'
@@ -39,6 +40,7 @@ const enum Tag {
 interface Shape {
   names: string[]
   sorted: string[]
+  hasLabelName: boolean
 }
 
 /** From the surrogates on, strings and their UTF-8 sort differently. `JSON.rawJSON` makes objects with that name. */
@@ -52,13 +54,16 @@ class StructEncoder {
   /** Start of the current record. Earlier bytes belong to records that were returned. */
   #start = 0
   #isBusy = false
+  /** Whether the objects in the form of a label are meant as such. */
+  #hasLabels = false
   #shapes: Shape[] = []
   #misses = 0
 
-  encode(object: Record<string, unknown>): Uint8Array | undefined {
+  encode(object: Record<string, unknown>, hasLabels: boolean): Uint8Array | undefined {
     // A getter can append another record.
     if (this.#isBusy) return undefined
     this.#isBusy = true
+    this.#hasLabels = hasLabels
     let encoded: Uint8Array | undefined
     try {
       const end = 'toJSON' in object ? DECLINED : this.#fields(this.#start, object, 1)
@@ -78,9 +83,11 @@ class StructEncoder {
     return encoded
   }
 
-  #fields(at: number, object: Record<string, unknown>, depth: number): number {
-    const names = this.#sorted(Object.keys(object))
-    if (names === undefined || depth > MAX_DEPTH) return DECLINED
+  #fields(at: number, object: Record<string, unknown>, depth: number, isLabel = false): number {
+    const shape = this.#shapeOf(Object.keys(object))
+    if (shape === undefined || depth > MAX_DEPTH) return DECLINED
+    if (shape.hasLabelName && !isLabel && !this.#hasLabels) return DECLINED
+    const names = shape.sorted
     for (let index = 0; index < names.length; index += 1) {
       const name = names[index]!
       const value = object[name]
@@ -111,15 +118,15 @@ class StructEncoder {
     return typeof value === 'object' ? this.#nested(at, value, depth + 1) : DECLINED
   }
 
-  #nested(at: number, value: object, depth: number): number {
+  #nested(at: number, value: object, depth: number, isLabel = false): number {
     if ('toJSON' in value) {
       const label = nativeLabelOf(value)
-      return typeof label === 'object' ? this.#nested(at, label, depth) : DECLINED
+      return typeof label === 'object' ? this.#nested(at, label, depth, true) : DECLINED
     }
     const isList = Array.isArray(value)
     let end = DECLINED
     if (isList) end = this.#items(at + HEADER_BYTES, value, depth)
-    else if (isPlain(value)) end = this.#fields(at + HEADER_BYTES, value, depth)
+    else if (isPlain(value)) end = this.#fields(at + HEADER_BYTES, value, depth, isLabel)
     return end === DECLINED ? DECLINED : this.#frame(at, isList ? Tag.List : Tag.Object, end)
   }
 
@@ -171,13 +178,13 @@ class StructEncoder {
     return this.#bytes
   }
 
-  /** Returns the names in the stored order, unless one is unusual. */
-  #sorted(names: string[]): string[] | undefined {
-    for (const shape of this.#shapes) if (isSame(shape.names, names)) return shape.sorted
+  /** Returns `undefined` if a name is unusual. */
+  #shapeOf(names: string[]): Shape | undefined {
+    for (const shape of this.#shapes) if (isSame(shape.names, names)) return shape
     if (names.some((name) => UNUSUAL_NAME.test(name))) return undefined
-    const sorted = [...names].sort()
-    if (names.length <= MAX_SHAPE_FIELDS) this.#shapes[this.#misses++ % MAX_SHAPES] = { names, sorted }
-    return sorted
+    const shape = { names, sorted: [...names].sort(), hasLabelName: names.some((name) => LABEL_NAME.test(name)) }
+    if (names.length <= MAX_SHAPE_FIELDS) this.#shapes[this.#misses++ % MAX_SHAPES] = shape
+    return shape
   }
 }
 
@@ -191,8 +198,9 @@ const encoder = new StructEncoder()
 
 /**
  * Encodes an object of JSON values and dates. Returns `undefined` if anything in it must be converted or refused, which
- * `hrecordJson` and the core do. Times, decimals and bytes get their type labels.
+ * `hrecordJson` and the core do. Times, decimals and bytes get their type labels. With `hasLabels`, the object
+ * is a result of `withLabels`.
  */
-export function encodeStruct(object: Record<string, unknown>): Uint8Array | undefined {
-  return encoder.encode(object)
+export function encodeStruct(object: Record<string, unknown>, hasLabels = false): Uint8Array | undefined {
+  return encoder.encode(object, hasLabels)
 }

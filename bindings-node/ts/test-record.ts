@@ -7,7 +7,7 @@ import { nativeRecordOf, withLabels } from './labels.js'
 import { binding } from './native.js'
 import { ready, type Attributes } from './outbox.js'
 import { RecordId } from './record-id.js'
-import { BatchRecord, withTraceContext, type Origin, type ReceivedRecord } from './record.js'
+import { BatchRecord, withNames, type Origin, type ReceivedRecord } from './record.js'
 import { isBytes, refuse, refuseNativeOption } from './values.js'
 import { warnOfUnknown } from './warnings.js'
 
@@ -56,7 +56,7 @@ export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): Tes
     options.attributes,
   )
   if (refusal !== undefined) throw refuse(refusal)
-  const json = hrecord ? hrecordJson(stored as object) : ''
+  const json = hrecord ? hrecordJson(stored as object, true) : ''
   const bytes = hrecord ? native(() => binding.hrecordPayload(json)) : Buffer.from(payload)
   const settlements: Settlement[] = []
   const origin: Origin = {
@@ -78,5 +78,5 @@ export function testRecord<T>(value: T, options: TestRecordOptions<T> = {}): Tes
     publishTimeMs: publishTime.getTime(),
   }
   const pairs = [...new Map(attributes as [string, string][])].sort(([one], [other]) => (one < other ? -1 : 1))
-  return Object.assign(new BatchRecord<T>(id, key, bytes, withTraceContext(pairs), origin, 0), { settlements })
+  return Object.assign(new BatchRecord<T>(id, key, bytes, withNames(pairs), origin, 0), { settlements })
 }

@@ -1,8 +1,8 @@
 //! Converts Python arguments: keyword options, durations and payloads.
 
 use crate::{
-    codec::Codec, dict_encoder, durations::Timedelta, errors, exact::exact, gate, hrecord::HRecord, keys,
-    listener, position::StreamPosition, record::ReceivedRecord, record_id, typed_encoder::ExactDoubles, utf8,
+    buffers, codec::Codec, dict_encoder, durations::Timedelta, errors, exact::exact, gate, hrecord::HRecord,
+    keys, listener, position::StreamPosition, record::ReceivedRecord, record_id, typed_encoder::Api, utf8,
 };
 use hstreamdb::{
     Error, ErrorKind, OptionValue, PayloadKind, RecordBatch,
@@ -211,9 +211,7 @@ fn with_view<R>(
     if let Some(bytes) = exact::<PyBytes>(payload) {
         Ok(take(RecordView { payload: bytes.as_bytes(), ..raw }))
     } else if payload.is_exact_instance_of::<PyDict>() || payload.is_instance_of::<PyDict>() {
-        dict_encoder::with_payload(payload, ExactDoubles::Labelled, |payload| {
-            take(RecordView { payload, ..structured })
-        })
+        dict_encoder::with_payload(payload, Api::Own, |payload| take(RecordView { payload, ..structured }))
     } else if let Ok(text) = payload.cast::<PyString>() {
         Ok(take(RecordView { payload: text.encode_utf8()?.as_bytes(), ..raw }))
     } else if let Ok(received) = payload.cast_exact::<ReceivedRecord>() {
@@ -230,14 +228,9 @@ fn with_view<R>(
     } else if let Ok(bytes) = payload.cast::<PyByteArray>() {
         Ok(take(RecordView { payload: &bytes.to_vec(), ..raw }))
     } else {
-        // Any other object with the buffer protocol, such as an array.
+        // Any other object with the buffer protocol, such as an `mmap`.
         let view = PyMemoryView::from(payload).map_err(|_| wrong_payload(payload))?;
-        // An array of objects holds pointers, not data.
-        if view.getattr("format")?.eq("O")? {
-            return Err(wrong_payload(payload));
-        }
-        let bytes = view.call_method0("tobytes")?;
-        Ok(take(RecordView { payload: bytes.cast::<PyBytes>()?.as_bytes(), ..raw }))
+        Ok(take(RecordView { payload: buffers::bytes_of(&view)?.as_bytes(), ..raw }))
     }
 }
 
@@ -357,7 +350,7 @@ pub fn batch(
     // Iterating over a table gives its columns or their names.
     if !payloads.is_instance_of::<PyList>() && payloads.get_type().hasattr("columns")? {
         return Err(PyTypeError::new_err(
-            "payloads: expected a list of payloads, got a table; producer.append_table, hstreamdb.frames.append and hstreamdb.arrow.append take tables",
+            "payloads: expected a list of payloads, got a table; use producer.append_table",
         ));
     }
     let mut batch = RecordBatch::with_capacity(payloads.len().unwrap_or(0), expected_bytes(payloads));

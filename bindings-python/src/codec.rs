@@ -8,7 +8,7 @@ use crate::{
     dict_encoder, errors, gate,
     plan::Plan,
     row_values,
-    typed_encoder::{self, ExactDoubles, Refusal},
+    typed_encoder::{self, Api, Refusal},
 };
 use hstreamdb::{
     Error, ErrorKind, PayloadKind, RecordId,
@@ -211,7 +211,7 @@ fn unencodable() -> Error {
 
 fn write(fields: &Bound<'_, PyDict>) -> PyResult<Box<StructEncoder>> {
     let mut encoder = dict_encoder::take_encoder();
-    match typed_encoder::write_record(&mut encoder, fields, ExactDoubles::Labelled) {
+    match typed_encoder::write_record(&mut encoder, fields, Api::Own) {
         Ok(_) => Ok(encoder),
         Err(Refusal::Field(_, path, reason)) => {
             Err(errors::raise(fields.py(), &unencodable().with_message(path.describe(&reason))))
@@ -220,7 +220,7 @@ fn write(fields: &Bound<'_, PyDict>) -> PyResult<Box<StructEncoder>> {
     }
 }
 
-/// Returns the native values that a reader gets for a dict, such as one with type labels.
+/// Returns the native values that a reader gets for a dict.
 #[pyfunction]
 pub fn _native_values<'py>(fields: &Bound<'py, PyDict>) -> PyResult<Bound<'py, PyAny>> {
     let py = fields.py();

@@ -8,10 +8,13 @@ use crate::{
     errors,
     exact::exact,
     gate,
-    typed_encoder::{self, ExactDoubles, Fault, Refusal},
+    typed_encoder::{self, Api, Fault, Refusal},
     utf8,
 };
-use hstreamdb::{Error, ErrorKind, bindings::StructEncoder};
+use hstreamdb::{
+    Error, ErrorKind,
+    bindings::{StructEncoder, label::MAX_PLAIN_INTEGER},
+};
 use pyo3::{
     exceptions::{PyTypeError, PyValueError},
     ffi,
@@ -20,8 +23,6 @@ use pyo3::{
 };
 use std::{cell::Cell, ptr::null_mut};
 
-/// A float represents every integer up to this magnitude.
-const MAX_EXACT_INTEGER: u64 = 1 << 53;
 /// A thread keeps its encoder's buffers only after a payload of at most this size.
 const MAX_KEPT_BYTES: usize = 64 << 10;
 
@@ -52,18 +53,14 @@ pub fn finish<R>(encoder: Box<StructEncoder>, take: impl FnOnce(&[u8]) -> R) -> 
 }
 
 /// Encodes a dict and passes the payload to `take`.
-pub fn with_payload<R>(
-    dict: &Bound<'_, PyAny>,
-    exact_doubles: ExactDoubles,
-    take: impl FnOnce(&[u8]) -> R,
-) -> PyResult<R> {
+pub fn with_payload<R>(dict: &Bound<'_, PyAny>, api: Api, take: impl FnOnce(&[u8]) -> R) -> PyResult<R> {
     if let Ok(dict) = dict.cast_exact::<PyDict>() {
         let mut encoder = take_encoder();
         if write_dict(&mut encoder, dict).is_some() {
             return Ok(finish(encoder, take));
         }
     }
-    Ok(finish(write_any_values(dict.cast()?, exact_doubles)?, take))
+    Ok(finish(write_any_values(dict.cast()?, api)?, take))
 }
 
 /// Returns `None` if the dict needs the general path.
@@ -85,8 +82,7 @@ fn write_dict(encoder: &mut StructEncoder, dict: &Bound<'_, PyDict>) -> Option<(
         encoder.name(&utf8::of(exact::<PyString>(&name)?).ok()?);
         write_value(encoder, &value)?;
     }
-    encoder.end();
-    Some(())
+    encoder.end_plain().ok()
 }
 
 fn write_value(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>) -> Option<()> {
@@ -97,7 +93,7 @@ fn write_value(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>) -> Option<
         // SAFETY: the value is an `int`, for which this call raises nothing.
         let integer = unsafe { ffi::PyLong_AsLongLongAndOverflow(value.as_ptr(), &raw mut overflow) };
         encoder.number(
-            (overflow == 0 && integer.unsigned_abs() <= MAX_EXACT_INTEGER).then_some(integer as f64)?,
+            (overflow == 0 && integer.unsigned_abs() <= MAX_PLAIN_INTEGER).then_some(integer as f64)?,
         );
     } else if let Some(number) = exact::<PyFloat>(value) {
         encoder.number(Some(number.value()).filter(|number| number.is_finite())?);
@@ -127,14 +123,14 @@ fn write_list<'py>(
     Some(())
 }
 
-fn write_any_values(dict: &Bound<'_, PyDict>, exact_doubles: ExactDoubles) -> PyResult<Box<StructEncoder>> {
+fn write_any_values(dict: &Bound<'_, PyDict>, api: Api) -> PyResult<Box<StructEncoder>> {
     let py = dict.py();
     let _staying = gate::stay(py);
     let mut encoder = take_encoder();
-    match typed_encoder::write_record(&mut encoder, dict, exact_doubles) {
+    match typed_encoder::write_record(&mut encoder, dict, api) {
         Ok(has_naive_time) => {
             // The advice does not apply to the upstream API.
-            if has_naive_time && exact_doubles == ExactDoubles::Labelled {
+            if has_naive_time && api == Api::Own {
                 NAIVE_TIME.give(py);
             }
             Ok(encoder)

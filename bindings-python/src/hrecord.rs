@@ -1,11 +1,10 @@
 //! Encoded structured records, and the keys of numbers.
 
-use crate::{dict_encoder::with_payload, typed_encoder::ExactDoubles};
+use crate::{dict_encoder::with_payload, typed_encoder::Api};
 use pyo3::{
     prelude::*,
     types::{PyBytes, PyDict},
 };
-use std::borrow::Cow;
 
 /// A structured record as the upstream API encodes it, which can be appended like a dict.
 ///
@@ -28,7 +27,7 @@ impl HRecord {
         if let Ok(encoded) = value.cast::<PyBytes>() {
             return Ok(HRecord(encoded.as_bytes().to_vec()));
         }
-        with_payload(value.cast::<PyDict>()?, ExactDoubles::Plain, |payload| HRecord(payload.to_vec()))
+        with_payload(value.cast::<PyDict>()?, Api::Upstream, |payload| HRecord(payload.to_vec()))
     }
 
     fn __bytes__<'py>(&self, py: Python<'py>) -> Bound<'py, PyBytes> {
@@ -42,10 +41,4 @@ impl HRecord {
     fn __repr__(&self) -> String {
         format!("<HRecord of {} bytes>", self.0.len())
     }
-}
-
-/// Returns the canonical partition key of a number: `7.0` becomes `7`.
-#[pyfunction]
-pub fn _number_key(number: &str) -> Cow<'_, str> {
-    hstreamdb::bindings::number_key(number)
 }

@@ -11,6 +11,7 @@ mod arrow;
 mod batch;
 mod blocking;
 mod bridge;
+mod buffers;
 mod caller;
 mod cancel_safe;
 mod classes;
@@ -96,7 +97,7 @@ mod _native {
         coroutine_method::CoroutineMethod,
         events::{Events, SyncEvents},
         handler_context::HandlerContext,
-        hrecord::{_number_key, HRecord},
+        hrecord::HRecord,
         options::option_table,
         polled_reader::{PolledReader, SyncPolledReader},
         position::StreamPosition,

@@ -1,7 +1,7 @@
 //! Converts Python values to the parameters of a query.
 
 use crate::{
-    errors, gate, labels,
+    buffers, errors, gate, labels,
     row_values::decimal_class,
     times::{refuse, time_of},
     typed_encoder,
@@ -138,7 +138,7 @@ impl Converter {
             let number = py.get_type::<PyInt>().call1((value.call_method0("__index__")?,))?;
             integer_parameter(&number.str()?.to_cow()?)
         } else if is_bytes(value) {
-            Ok(py.get_type::<PyBytes>().call1((value,))?.extract::<&[u8]>()?.to_vec().into())
+            Ok(buffers::bytes_of(&PyMemoryView::from(value)?)?.as_bytes().to_vec().into())
         } else if value.is_instance(decimal_class(py)?)? {
             decimal_parameter(&value.str()?.to_cow()?)
         } else if self.is_stored_as_string(value)? {

@@ -9,7 +9,7 @@ use crate::{
     labels::{self, Tokens},
     limit::Limit,
     row_values,
-    typed_encoder::{self, ExactDoubles, Refusal, check_depth, uuid_class},
+    typed_encoder::{self, Api, Refusal, check_depth, uuid_class},
     utf8,
 };
 use hstreamdb::bindings::{StructEncoder, Token, label::MAX_PLAIN_INTEGER};
@@ -128,7 +128,7 @@ impl Plan {
             Plan::Bool => encoder.bool(value.cast_exact::<PyBool>().map_err(|_| declined())?.is_true()),
             Plan::Integer => {
                 require(value.is_exact_instance_of::<PyInt>())?;
-                typed_encoder::write_integer(encoder, value, ExactDoubles::Labelled)?;
+                typed_encoder::write_integer(encoder, value, Api::Own)?;
             }
             Plan::Float => match value.cast_exact::<PyFloat>() {
                 Ok(number) => typed_encoder::write_float(encoder, number.value())?,
@@ -185,14 +185,10 @@ impl Plan {
         check_depth(encoder)?;
         encoder.begin_object();
         for (name, field) in &dict {
-            let name = utf8::of(name.cast_exact::<PyString>().map_err(|_| declined())?)?;
-            // Such a dict may be read as a type label.
-            require(!name.starts_with('$') || dict.len() > 1)?;
-            encoder.name(&name);
+            encoder.name(&utf8::of(name.cast_exact::<PyString>().map_err(|_| declined())?)?);
             self.write(encoder, &field)?;
         }
-        encoder.end();
-        Ok(())
+        encoder.end_plain().map_err(Refusal::of_value)
     }
 
     /// Reads a value from tokens with sorted fields. The classes must take their fields as positional arguments.

@@ -485,7 +485,7 @@ impl ProducerBase {
         let batch = arguments::batch(self.codec.as_ref(), payloads, keys, attributes);
         let annotations = Annotations { idempotency_key: idempotency_keys, deliver_at, delay };
         let batch = self.completed(batch, sequences, annotations)?;
-        self.submit(py, batch, &self.core_for(payloads)?, all_ids)
+        self.submit(py, batch, &self.core(py)?, all_ids)
     }
 
     /// Sends all open batches and waits until every earlier record is stored or has failed.

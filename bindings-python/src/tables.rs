@@ -9,12 +9,8 @@ use crate::{
     reader::ReaderBase,
     rows::RowsBase,
 };
-use hstreamdb::{Producer, bindings::declared::OnMisfit};
-use pyo3::{
-    intern,
-    prelude::*,
-    types::{PyCapsule, PyList},
-};
+use hstreamdb::bindings::declared::OnMisfit;
+use pyo3::{prelude::*, types::PyCapsule};
 use std::borrow::Cow;
 
 fn frame_of<'py>(source: &Bound<'py, PyAny>, caller: &Caller) -> PyResult<Bound<'py, PyAny>> {
@@ -120,20 +116,8 @@ impl RowsBase {
 }
 
 impl ProducerBase {
-    /// Returns the core's handle for `payloads`. `hstreamdb._plain_rows.FrameRows` have their own check.
-    pub(crate) fn core_for(&self, payloads: &Bound<'_, PyAny>) -> PyResult<Producer> {
-        let py = payloads.py();
-        let producer = self.core(payloads.py())?;
-        let is_frame = !payloads.is_exact_instance_of::<PyList>()
-            && payloads.get_type().hasattr(intern!(py, "_has_column_check"))?;
-        Ok(if is_frame { producer.unchecked() } else { producer })
-    }
-}
-
-#[pymethods]
-impl ProducerBase {
-    /// Internal: the check of a frame against the declared columns.
-    fn _fit_request(&self, py: Python<'_>, convert: bool, on_misfit: Option<String>) -> PyResult<FitRequest> {
+    /// Returns the check of a frame against the declared columns.
+    fn fit_request(&self, py: Python<'_>, convert: bool, on_misfit: Option<String>) -> PyResult<FitRequest> {
         let producer = self.core(py)?;
         let lookup = ForkGuard::new(self.declaration.clone());
         let on_misfit = on_misfit.as_deref().map(str::parse::<OnMisfit>).transpose();
@@ -142,7 +126,10 @@ impl ProducerBase {
             .map_err(|why| format!("on_misfit: {why}"));
         Ok(FitRequest { lookup, caller: self.caller.clone(), stream: self.stream.clone(), options })
     }
+}
 
+#[pymethods]
+impl ProducerBase {
     /// Appends each row of a table as a structured record, and returns the number of rows once all are stored.
     ///
     /// Use it for data that is already in a table. For Python objects, prefer `append_many`.
@@ -155,12 +142,14 @@ impl ProducerBase {
     /// `convert` converts the values to those columns. Both default to the producer's options.
     ///
     /// A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`: the number
-    /// of rows, with `stored`, `skipped` and `last_sequence`.
+    /// of rows, with `stored`, `skipped` and `last_sequence`. With `return_ids`, the result is the list of the
+    /// records' ids.
     ///
     /// Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of `append`. The
     /// error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All other rows are stored.
-    #[pyo3(signature = (table, *, key = None, first_sequence = None, nan = Cow::Borrowed("error"), convert = false, on_misfit = None),
-        text_signature = "($self, table, *, key=None, first_sequence=None, nan='error', convert=False, on_misfit=None)")]
+    #[pyo3(signature = (table, *, key = None, first_sequence = None, nan = Cow::Borrowed("error"), convert = false, on_misfit = None, return_ids = false),
+        text_signature = "($self, table, *, key=None, first_sequence=None, nan='error', convert=False, on_misfit=None, return_ids=False)")]
+    #[expect(clippy::too_many_arguments, reason = "they are the keyword arguments")]
     fn append_table<'py>(
         &self,
         table: &Bound<'py, PyAny>,
@@ -169,14 +158,16 @@ impl ProducerBase {
         nan: Cow<'_, str>,
         convert: bool,
         on_misfit: Option<String>,
+        return_ids: bool,
     ) -> PyResult<Bound<'py, PyAny>> {
         let py = table.py();
         self.caller.check_loop(py)?;
         let first_sequence = self.sequence(first_sequence)?;
         let nan = nan.into_owned();
-        let fit = self._fit_request(py, convert, on_misfit)?;
+        let fit = self.fit_request(py, convert, on_misfit)?;
         let append =
             TableAppend::new(py, self.core(py)?.unchecked(), &self.caller, fit, key, nan, first_sequence)?;
+        let append = append.returning_ids(return_ids);
         if self.caller.is_blocking() {
             return append.run(py, table);
         }

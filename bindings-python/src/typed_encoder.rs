@@ -1,6 +1,6 @@
 //! Encodes a dict with values of any supported type. Values that JSON lacks are written with type labels.
 
-use crate::{labels, row_values::decimal_class, times, utf8};
+use crate::{buffers, labels, row_values::decimal_class, times, utf8};
 use hstreamdb::{
     SqlValue,
     bindings::{
@@ -79,28 +79,27 @@ impl From<(FieldPath, String)> for Refusal {
     }
 }
 
-/// The stored form of an integer beyond 2^53 that a double represents exactly.
+/// The API whose rules apply to a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ExactDoubles {
-    /// A number, as the upstream API writes it.
-    Plain,
-    /// A label, like every other large integer.
-    Labelled,
+pub enum Api {
+    /// A large integer that a double holds stays a number, and a dict can stand for a type label.
+    Upstream,
+    Own,
 }
 
 /// Writes a dict as a record, and returns whether it has a `datetime` without a zone. The caller holds `gate::stay`.
 pub fn write_record(
     encoder: &mut StructEncoder,
     dict: &Bound<'_, PyDict>,
-    exact_doubles: ExactDoubles,
+    api: Api,
 ) -> Result<bool, Refusal> {
-    let mut writer = Writer { encoder, exact_doubles, open: Vec::new(), has_naive_time: false };
+    let mut writer = Writer { encoder, api, open: Vec::new(), has_naive_time: false };
     writer.dict(dict).map(|()| writer.has_naive_time)
 }
 
 struct Writer<'a> {
     encoder: &'a mut StructEncoder,
-    exact_doubles: ExactDoubles,
+    api: Api,
     /// The addresses of the containers that are being written.
     open: Vec<usize>,
     has_naive_time: bool,
@@ -117,9 +116,13 @@ impl Writer<'_> {
         check_depth(self.encoder)
     }
 
-    fn leave(&mut self) {
+    fn leave(&mut self) -> Result<(), Refusal> {
         self.open.pop();
-        self.encoder.end();
+        match self.api {
+            Api::Upstream => self.encoder.end(),
+            Api::Own => self.encoder.end_plain().map_err(Refusal::of_value)?,
+        }
+        Ok(())
     }
 
     fn dict(&mut self, dict: &Bound<'_, PyDict>) -> Result<(), Refusal> {
@@ -141,8 +144,7 @@ impl Writer<'_> {
             self.encoder.name(&text);
             self.value(&value, 0).map_err(|refusal| refusal.within(|path| path.in_field(&text)))?;
         }
-        self.leave();
-        Ok(())
+        self.leave()
     }
 
     fn value(&mut self, value: &Bound<'_, PyAny>, simplified: usize) -> Result<(), Refusal> {
@@ -151,7 +153,7 @@ impl Writer<'_> {
         } else if let Ok(truth) = value.cast::<PyBool>() {
             self.encoder.bool(truth.is_true());
         } else if value.is_instance_of::<PyInt>() {
-            write_integer(self.encoder, value, self.exact_doubles)?;
+            write_integer(self.encoder, value, self.api)?;
         } else if value.is_none() {
             self.encoder.null();
         } else if let Ok(dict) = value.cast::<PyDict>() {
@@ -164,7 +166,7 @@ impl Writer<'_> {
             for (index, item) in value.try_iter()?.enumerate() {
                 self.value(&item?, 0).map_err(|refusal| refusal.within(|path| path.in_item(index)))?;
             }
-            self.leave();
+            self.leave()?;
         } else if !write_scalar(self.encoder, value, &mut self.has_naive_time)? {
             if simplified == MAX_SIMPLIFICATIONS {
                 let reason = format!("a value of type {} cannot be stored", value.get_type().name()?);
@@ -237,18 +239,14 @@ pub fn write_float(encoder: &mut StructEncoder, number: f64) -> Result<(), Refus
 }
 
 /// Writes an `int` of any size.
-pub fn write_integer(
-    encoder: &mut StructEncoder,
-    value: &Bound<'_, PyAny>,
-    exact_doubles: ExactDoubles,
-) -> Result<(), Refusal> {
+pub fn write_integer(encoder: &mut StructEncoder, value: &Bound<'_, PyAny>, api: Api) -> Result<(), Refusal> {
     let small = value.extract::<i64>().ok();
     if let Some(integer) = small.filter(|integer| integer.unsigned_abs() <= MAX_PLAIN_INTEGER) {
         encoder.number(integer as f64);
         return Ok(());
     }
     // Python compares an integer with a float exactly.
-    if exact_doubles == ExactDoubles::Plain
+    if api == Api::Upstream
         && let Ok(number) = value.extract::<f64>()
         && value.eq(number)?
     {
@@ -290,8 +288,7 @@ pub fn write_scalar(
         || value.is_instance_of::<PyByteArray>()
         || value.is_instance_of::<PyMemoryView>()
     {
-        let bytes = py.get_type::<PyBytes>().call1((value,))?;
-        let bytes = bytes.extract::<&[u8]>().map_err(PyErr::from)?.to_vec();
+        let bytes = buffers::bytes_of(&PyMemoryView::from(value)?)?.as_bytes().to_vec();
         write_json(encoder, &SqlValue::Bytes(bytes).to_labelled())?;
     } else if let Some(time) = times::time_of(value)? {
         write_json(encoder, &time?.to_labelled())?;

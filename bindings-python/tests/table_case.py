@@ -5,6 +5,7 @@ import sys
 import unittest
 
 import hstreamdb.sync
+from hstreamdb._native import HRecord
 from server_process import ServerTestCase
 
 
@@ -27,6 +28,8 @@ class TableCase(ServerTestCase):
     def new_stream(self, records=(), **options):
         self.stream = self.unique().replace("-", "_")
         self.client.create_stream(self.stream, **options)
+        # An `HRecord` takes labels as they are stored.
+        records = [HRecord(record) if isinstance(record, dict) else record for record in records]
         return self.client.append_many(self.stream, records) if records else []
 
     def reader(self, **options):

@@ -12,6 +12,7 @@ from uuid import UUID
 
 import hstreamdb
 from hstreamdb import ReceivedRecord
+from hstreamdb._native import HRecord
 from server_process import run
 from subscription_case import SubscriptionCase, optional
 from timing import HANG_SECONDS
@@ -63,7 +64,7 @@ ORDER = Order(**VALUES)
 
 def decoded(hint, stored):
     """Reads a value that an untyped writer stored as a field of the given type."""
-    record = ReceivedRecord({"x": stored})
+    record = ReceivedRecord(HRecord({"x": stored}))
     return ReceivedRecord(record, codec=make_dataclass("One", [("x", hint)])).value().x
 
 
@@ -78,7 +79,7 @@ class Conversions(unittest.TestCase):
             self.assertEqual((getattr(value, name), type(getattr(value, name))), (expected, type(expected)), name)
         self.assertEqual(str(value.price), "12.50")
         with self.assertRaisesRegex(hstreamdb.CodecError, "count") as caught:
-            ReceivedRecord(ReceivedRecord({**record.json(), "count": "many"}), codec=cls).value()
+            ReceivedRecord(ReceivedRecord(HRecord({**record.json(), "count": "many"})), codec=cls).value()
         return caught.exception.__cause__
 
     def test_dataclass(self):

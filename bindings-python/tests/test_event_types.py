@@ -1,10 +1,7 @@
 """Tests that a record is not silently read as another class when the codecs of its writer and its reader differ."""
 
-import contextlib
-import logging
-import unittest
 from dataclasses import make_dataclass
-from typing import Any, Dict, Generic, Iterator, List, Optional, Tuple, Union
+from typing import Any, Dict, Generic, List, Optional, Tuple, Union
 
 import hstreamdb
 from hstreamdb import ReceivedRecord
@@ -18,17 +15,6 @@ def kind_of(name):
 
 def passed(value, writer, reader):
     return read(ReceivedRecord(value, codec=writer).json(), reader)
-
-
-@contextlib.contextmanager
-def warnings_of(case: unittest.TestCase, *patterns: str) -> Iterator[None]:
-    """Checks that the block logs exactly these warnings."""
-    with case.assertLogs("hstreamdb", "WARNING") as logs:
-        yield
-        logging.getLogger("hstreamdb").warning("end")
-    case.assertEqual(len(logs.output) - 1, len(patterns), logs.output)
-    for line, pattern in zip(logs.output, patterns):
-        case.assertRegex(line, pattern)
 
 
 class DifferentCodecs(ModelCase):
@@ -66,17 +52,11 @@ class DifferentCodecs(ModelCase):
         writer, reader = pydantic.TypeAdapter(Union[second, first, other]), pydantic.TypeAdapter(Union[first, second])
         self.assertEqual(passed(second(id=1), writer, reader), second(id=1))
         self.assertEqual(self.stored(other(name="a"), writer), {"name": "a"})
-        with self.assertLogs("hstreamdb", "WARNING") as logs:
-            self.assertEqual(read({"id": 1}, reader), first(id=1))
-        self.assertIn("fits several", logs.output[0])
+        self.assertEqual(read({"id": 1}, reader), first(id=1))
 
-    def test_a_single_class_warns_once_of_another_name(self):
+    def test_a_single_class_checks_the_name_only_if_it_declares_it(self):
         cls = make_dataclass("Capture", [("id", int)])
-        with self.assertLogs("hstreamdb", "WARNING") as logs:
-            for name in "Capture", "card", "Refund", "Refund":
-                self.assertEqual(read({"id": 1, "type": name}, cls), cls(1))
-        self.assertEqual(len(logs.output), 1)
-        self.assertIn("names another class", logs.output[0])
+        self.assertEqual(read({"id": 1, "type": "Refund"}, cls), cls(1))
         strict = make_dataclass("Created", [("id", int), ("type", typing_form("Literal")["Created"])])
         self.assert_invalid('field "type"', Closed(1), Union[Created, Closed], strict)
 
@@ -104,22 +84,18 @@ class ChangedDataclasses(ModelCase):
     def codec(self, hint: Any) -> Any:
         return hint
 
-    def passed(self, value: Any, writer: Any, reader: Any, *warnings: str) -> Any:
-        with warnings_of(self):
-            record = ReceivedRecord(value, codec=self.codec(writer))
-        with warnings_of(self, *warnings):
-            return [ReceivedRecord(record, codec=self.codec(reader)).value() for _ in range(2)][1]
+    def passed(self, value: Any, writer: Any, reader: Any) -> Any:
+        record = ReceivedRecord(value, codec=self.codec(writer))
+        return ReceivedRecord(record, codec=self.codec(reader)).value()
 
-    def test_the_best_fit_warns_only_if_another_member_fits(self) -> None:
+    def test_a_record_without_a_name_is_read_as_the_best_fit(self) -> None:
         old, cancelled = self.define("Created", ("id", int)), self.define("Cancelled", ("id", int))
         new = self.define("Created", ("id", int), ("coupon", str, ""))
-        self.assertEqual(
-            self.passed(old(id=1), old, Union[new, cancelled], "several.*Created.*Cancelled"), cancelled(id=1)
-        )
+        self.assertEqual(self.passed(old(id=1), old, Union[new, cancelled]), cancelled(id=1))
         others = self.define("Paid", ("id", int), ("cents", int)), self.define("Named", ("id", List[int]))
         self.assertEqual(self.passed(old(id=1), old, Union[(old, *others)]), old(id=1))
 
-    def test_an_unknown_member_within_a_record_warns(self) -> None:
+    def test_an_unknown_member_within_a_record_is_read_as_one_that_fits(self) -> None:
         card, cash = self.define("Card", ("number", str)), self.define("Cash", ("note", str, ""))
         gift = self.define("Gift", ("code", str))
         for hint, place in [
@@ -131,14 +107,14 @@ class ChangedDataclasses(ModelCase):
                 self.define("Order", ("x", hint(each))) for each in (Union[card, cash], Union[card, cash, gift])
             )
             self.passed(new(x=place(card(number="1"))), new, old)
-            self.assertEqual(self.passed(new(x=place(gift(code="G"))), new, old, "has fields.*Cash").x, place(cash()))
+            self.assertEqual(self.passed(new(x=place(gift(code="G"))), new, old).x, place(cash()))
 
-    def test_a_new_field_named_type_warns_of_the_stored_name(self) -> None:
+    def test_a_new_field_named_type_reads_the_stored_name(self) -> None:
         old, cancelled = self.define("Created", ("id", int)), self.define("Cancelled", ("id", int))
         new, constant = (self.define("Created", ("id", int), ("type", str, each)) for each in ("standard", "Created"))
         for reader in new, Union[cancelled, new]:
             self.passed(new(id=1), reader, reader)
-            self.assertIs(type(self.passed(old(id=1), Union[old, cancelled], reader, "name of its class")), new)
+            self.assertIs(type(self.passed(old(id=1), Union[old, cancelled], reader)), new)
         self.passed(old(id=1), Union[old, cancelled], constant)
 
     def test_a_class_that_forbids_unknown_fields_takes_its_own_name(self) -> None:

@@ -6,6 +6,7 @@ import unittest
 
 from hstreamdb import progress
 from server_process import ServerTestCase, run
+from table_case import library
 
 
 class Extras(ServerTestCase):
@@ -26,17 +27,12 @@ class Extras(ServerTestCase):
             self.skipTest(str(error))
 
     def test_arrow_tables_go_in_and_come_out(self):
-        arrow = self.extra("arrow")
-        import pyarrow as pa
+        pa, arrow = library("pyarrow"), self.extra("arrow")
 
         time = datetime.datetime(2026, 1, 2, 3, 4, 5)
         table = pa.table({"name": ["a", "b"], "n": [1, None], "at": [time, time]})
         with self.client.producer(self.stream) as producer:
-            ids = arrow.append(producer, table, key="name")
-            with self.assertRaises(KeyError):
-                arrow.append(producer, table, key="no such")
-            with self.assertRaises(TypeError):
-                arrow.append(producer, pa.table({"x": [b"bytes"]}))
+            ids = producer.append_table(table, key="name", return_ids=True)
             producer.append(b"raw", key="c")
         batches = self.batches()
         rows = arrow.rows_from_batches(batches)
@@ -52,6 +48,7 @@ class Extras(ServerTestCase):
         self.assertEqual(arrow.from_batches([]).num_rows, 0)
 
     def test_frames_go_in_and_come_out(self):
+        library("pyarrow")
         frames = self.extra("frames")
         import pandas as pd
 
@@ -59,11 +56,7 @@ class Extras(ServerTestCase):
             {"name": ["a", None], "n": [1.5, float("nan")], "at": pd.to_datetime(["2026-01-02", None])}
         )
         with self.client.producer(self.stream) as producer:
-            ids = frames.append(producer, frame, key="name")
-            with self.assertRaises(KeyError):
-                frames.append(producer, frame, key="no such")
-            with self.assertRaisesRegex(TypeError, "bytes"):
-                frames.append(producer, pd.DataFrame({"raw": [b"x"]}))
+            ids = producer.append_table(frame, key="name", return_ids=True)
         records = frames.from_batches(self.batches())
         self.assertEqual(records["id"].tolist(), ids)
         self.assertEqual(records["key"].tolist(), ["a", ""])
@@ -79,43 +72,6 @@ class Extras(ServerTestCase):
         self.client.trim_stream(self.stream, number)
         self.assertEqual(self.batches()[0].ids[0], ids[0])
         self.client.trim_stream(self.stream, number + 60_000)
-        self.assertEqual(self.batches(), [])
-
-    def test_whole_number_keys_are_equal_across_column_types(self):
-        frames, arrow = self.extra("frames"), self.extra("arrow")
-        import pandas as pd
-        import pyarrow as pa
-
-        large = 2**53 + 2
-        with self.client.producer(self.stream) as producer:
-            frames.append(producer, pd.DataFrame({"id": [7, 8]}), key="id")
-            frames.append(producer, pd.DataFrame({"id": [7, None, 1.5, 1e20]}), key="id")
-            arrow.append(producer, pa.table({"id": [7.0, None, float(large)]}), key="id")
-        keys = frames.from_batches(self.batches())["key"].tolist()
-        self.assertEqual(keys, ["7", "8", "7", "", "1.5", "100000000000000000000", "7", "", str(large)])
-        self.assertEqual(frames.rows_from_batches(self.batches())["id"].tolist()[-1], large)
-
-    def test_an_integer_that_a_double_would_round_is_stored_exactly(self):
-        frames = self.extra("frames")
-        import pandas as pd
-
-        with self.client.producer(self.stream) as producer:
-            frames.append(producer, pd.DataFrame({"id": [7, 2**53 + 1]}))
-        values = [value for batch in self.batches() for value in batch.values()]
-        self.assertEqual(values, [{"id": 7}, {"id": 2**53 + 1}])
-
-    def test_columns_of_one_name_are_refused(self):
-        frames, arrow = self.extra("frames"), self.extra("arrow")
-        import pandas as pd
-        import pyarrow as pa
-
-        with self.client.producer(self.stream) as producer:
-            for columns in (["a", "a"], [1, "1"]):
-                with self.assertRaisesRegex(ValueError, "several columns are called '%s'" % columns[0]):
-                    frames.append(producer, pd.DataFrame([[1, 2]], columns=columns), key=columns[0])
-            table = pa.Table.from_arrays([pa.array([1]), pa.array([2])], names=["a", "a"])
-            with self.assertRaisesRegex(ValueError, "several columns are called 'a'"):
-                arrow.append(producer, table)
         self.assertEqual(self.batches(), [])
 
     def test_progress_counts_records_of_both_apis(self):

@@ -102,8 +102,7 @@ class Frames(TableCase):
         frame = self.pd.DataFrame({"n": [1, 2, None, 4]}).dropna()
         with self.assertLogs("hstreamdb", "WARNING") as logs, self.client.producer(self.stream) as producer:
             producer.append_table(frame)
-            library("hstreamdb.frames").append(producer, frame.rename_axis("id"))
-        self.assertRegex("".join(logs.output), 'stored as the field "__index_level_0__".*omits the index "id"')
+        self.assertRegex("".join(logs.output), 'stored as the field "__index_level_0__"')
         self.stream += "_declared"
         self.client.execute(f"CREATE STREAM {self.stream} (n INT)")
         for table in (frame, self.pa.table(frame)):

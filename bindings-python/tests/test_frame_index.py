@@ -30,9 +30,6 @@ class FrameIndex(TableCase):
         self.assertEqual(self.stored(frame.assign(id=0))[0], {"__index_level_0__": 950, "id": 0, "v": 1})
         self.assertEqual(self.stored(frame.rename_axis(None)), [{"v": 1}, {"v": 2}])
         self.assertEqual(self.stored(frame[:0]), [])
-        with self.client.producer(self.stream) as producer:
-            library("hstreamdb.arrow").append(producer, self.pa.table(frame))
-        self.assertEqual([record.value() for record in self.records()], rows)
 
     def test_a_range_that_may_describe_other_rows_is_reported(self):
         rest = self.pa.table(self.frame).slice(1)

@@ -67,7 +67,7 @@ def one(hint):
 
 
 def read(stored, codec):
-    return ReceivedRecord(ReceivedRecord(stored), codec=codec).value()
+    return ReceivedRecord(ReceivedRecord(HRecord(stored) if isinstance(stored, dict) else stored), codec=codec).value()
 
 
 class ModelCase(unittest.TestCase):
@@ -105,7 +105,6 @@ class Dataclasses(ModelCase):
             (Union[str, UUID], UUID(int=1), str(UUID(int=1)), "UUID would be read back as str"),
             (Any, (1, 2), [1, 2], "tuple would be read back as list"),
             (Any, Created(1), {"id": 1}, "Created would be read back as dict"),
-            (Any, {"$date": "2026-01-31"}, date(2026, 1, 31), "type label"),
             (float, 2**53 + 1, 2.0**53, "int would be read back as float"),
         ]:
             self.assertEqual(self.converted('field "x": .*' + message, one(hint)(value)).x, back)
@@ -113,8 +112,9 @@ class Dataclasses(ModelCase):
     def test_a_value_that_is_unreadable_or_becomes_another_class_is_refused(self):
         for hint, value, message in [
             (str, None, "expected str, got None"),
-            (Dict[str, str], {"$date": "2026-01-31"}, "expected an object, got date.*type label"),
-            (List[Dict[str, str]], [{}, {"$date": "a"}], r'field "x\[1\]": .*type label'),
+            (Any, {"$date": "2026-01-31"}, "type label"),
+            (Decimal, {"$numberDecimal": "12.50"}, "type label"),
+            (List[Dict[str, str]], [{"$date": "a"}, {"$date": "2026-01-31"}], r'\[1\]": .*type label'),
             (Tuple[Created, Closed], (Closed(1), Closed(1)), "Closed would be read back as Created"),
         ]:
             self.assert_refused('field "x.*' + message, one(hint)(value))
@@ -170,11 +170,6 @@ class Dataclasses(ModelCase):
         self.stored({"id": UUID(int=1), "at": Point(1, date.max)}, row)
         self.converted('field "other": it would not be read back', {"other": 1}, row)
         self.assertEqual(self.stored(Point(1)), {"x": 1, "day": None})
-
-    def test_a_label_stands_for_its_value(self):
-        label = {"$numberDecimal": "12.50"}
-        self.assertEqual(ReceivedRecord(Refunded(1, label)).value(), Refunded(1, Decimal("12.50")))
-        self.assertEqual(ReceivedRecord({"x": label}, codec=dict).value(), {"x": Decimal("12.50")})
 
     def test_a_simple_model_runs_no_python_code_but_its_constructor(self):
         value, codec = Refunded(2**60, Decimal("1.5")), Union[Created, Refunded]

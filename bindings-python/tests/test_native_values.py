@@ -12,6 +12,7 @@ from uuid import UUID
 
 import hstreamdb
 from hstreamdb import ReceivedRecord
+from hstreamdb._native import HRecord
 from server_process import run
 from subscription_case import SubscriptionCase, optional
 from table_case import library
@@ -68,7 +69,7 @@ class PlainRecords(unittest.TestCase):
             self.assertEqual(stored(value), expected)
 
     def test_a_value_that_its_class_cannot_hold_keeps_its_stored_form(self):
-        values = ReceivedRecord(INEXACT).value()
+        values = ReceivedRecord(HRecord(INEXACT)).value()
         self.assertEqual((values["months"], values["nanos"]), ("P1M2D", NATIVE["at"]))
         for each in values, copy.deepcopy(values), pickle.loads(pickle.dumps(values)):
             self.assertEqual(ReceivedRecord(each).json(), INEXACT)
@@ -131,7 +132,8 @@ class WithServer(SubscriptionCase):
         self.assertEqual(returned, [{"day": date(2027, 1, 2)}])
 
     def test_a_returned_value_finds_its_record(self):
-        fields = {**NATIVE, **INEXACT, "level": Level.HIGH, "model": Created(1), "long": {"$interval": "PT36H"}}
+        inexact = ReceivedRecord(HRecord({**INEXACT, "long": {"$interval": "PT36H"}})).value()
+        fields = {**NATIVE, **inexact, "level": Level.HIGH, "model": Created(1)}
         del fields["far"]
         name = self.subscribe([fields])
         [row] = self.client.select("SELECT * FROM %s" % name).all()

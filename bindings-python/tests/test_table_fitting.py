@@ -1,6 +1,5 @@
 """Frames that are appended to declared columns, and the conversion that readers and writers share with SQL."""
 
-import asyncio
 import json
 from datetime import date, datetime
 from pathlib import Path
@@ -73,52 +72,21 @@ class Fitting(TableCase):
         for source in [self.reader(), self.select()]:
             self.assertEqual(len(frame.merge(pd.DataFrame.from_arrow(source.as_table(exact=True)))), 1)
 
-    def test_plain_rows_are_checked_and_converted(self):
-        pa, arrow = library("pyarrow"), library("hstreamdb.arrow")
-        self.declare("day DATE")
-        with self.client.producer(self.stream, on_misfit="warn") as producer, self.assertLogs(
-            "hstreamdb", "WARNING"
-        ) as logs:
-            arrow.append(producer, pa.table({"day": ["soon"]}))
-        self.assertIn("row 0: column day", logs.output[0])
-
-        async def convert():
-            async with self.connect() as client, client.producer(self.stream) as producer:
-                await arrow.append(producer, pa.table({"day": [date(2026, 1, 5)]}), convert=True)
-                with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, "row 1: column day"):
-                    await arrow.append(producer, pa.table({"day": ["2026-01-06", "soon"]}), convert=True)
-
-        asyncio.run(convert())
-        self.assertEqual([record.json()["day"] for record in self.records()], ["soon", {"$date": "2026-01-05"}])
-
-    def test_plain_rows_convert_bytes_and_refuse_infinities_like_tables(self):
-        pd, frames, _ = library("pandas"), library("hstreamdb.frames"), library("pyarrow")
-        self.declare("a DOUBLE, b BYTEA")
-        frame = pd.DataFrame({"a": [1.5, float("inf")], "b": [b"\xff", b""]})
-        with self.client.producer(self.stream) as producer:
-            with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, 'row 1: column "a".*infinity'):
-                frames.append(producer, frame, convert=True)
-            frames.append(producer, frame[:1], convert=True)
-        self.append(frame[:1], convert=True)
-        plain, typed = self.records()
-        self.assertEqual(plain.json(), typed.json())
-
     def test_frames_follow_the_options_of_their_producer(self) -> None:
-        pd, frames, _ = library("pandas"), library("hstreamdb.frames"), library("pyarrow")
+        pd, _ = library("pandas"), library("pyarrow")
         frame, undeclared = pd.DataFrame({"day": ["2027-01-02"], "extra": [1]}), self.stream
         self.stream += "_declared"
         client = self.client
         with self.assertLogs("hstreamdb", "WARNING"):
             client.execute(f"CREATE STREAM {self.stream} (day DATE)")
-            for append in (hstreamdb.sync.SyncProducer.append_table, frames.append):
-                with client.producer(self.stream) as producer:
-                    append(producer, frame)
-                    with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, "row 0: column day"):
-                        append(producer, frame.assign(day="soon"))
-                    append(producer, frame.assign(day="later"), on_misfit="ignore")
-                for stream in (self.stream, undeclared):
-                    with client.producer(stream, convert=True) as producer:
-                        append(producer, frame)
-            self.assertEqual(client.execute(f"SELECT * FROM {undeclared}"), frame.to_dict("records") * 2)
+            with client.producer(self.stream) as producer:
+                producer.append_table(frame)
+                with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, "row 0: column day"):
+                    producer.append_table(frame.assign(day="soon"))
+                producer.append_table(frame.assign(day="later"), on_misfit="ignore")
+            for stream in (self.stream, undeclared):
+                with client.producer(stream, convert=True) as producer:
+                    producer.append_table(frame)
+            self.assertEqual(client.execute(f"SELECT * FROM {undeclared}"), frame.to_dict("records"))
         days = [record.value()["day"] for record in self.records()]
-        self.assertEqual(days, ["2027-01-02", "later", date(2027, 1, 2)] * 2)
+        self.assertEqual(days, ["2027-01-02", "later", date(2027, 1, 2)])

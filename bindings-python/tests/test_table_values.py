@@ -9,6 +9,7 @@ import uuid
 from decimal import Decimal
 
 import hstreamdb
+from hstreamdb._native import HRecord
 from seeding import SEED
 from table_case import TableCase, library
 
@@ -234,7 +235,6 @@ class GivenSchema(TableCase):
             (pa.bool_(), 1, "an integer"),
             (pa.null(), 1, "an integer"),
             (pa.float64(), {"$numberLong": "9007199254740993"}, "an integer that does not fit exactly"),
-            (pa.float64(), {"$numberDecimal": "1" + "0" * 400}, "a decimal that does not fit exactly"),
             (pa.float32(), 1e300, "a float that does not fit exactly"),
             (pa.decimal128(5, 2), 0.125, "a float that does not fit exactly"),
             (pa.decimal128(5, 2), 1000, "an integer that does not fit exactly"),
@@ -251,7 +251,7 @@ class GivenSchema(TableCase):
             (pa.list_(pa.int8(), 2), [1], "a list that has another length"),
         ]:
             with self.subTest(type=type, value=value):
-                id = self.client.append(self.stream, {"x": value})
+                id = self.client.append(self.stream, HRecord({"x": value}))
                 reader = self.client.single_shard_reader(self.stream, from_=id, until="latest")
                 message = 'record %s: field "x": the column is .*, but the value is %s' % (id, reason)
                 with self.assertRaisesRegex(pa.ArrowInvalid, message):

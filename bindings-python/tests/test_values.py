@@ -1,19 +1,18 @@
 """Tests that a value is stored unchanged or rejected with its field name, and that received records can be appended."""
 
+import array
 import datetime
 import decimal
-import importlib
 import io
 import random
 import unittest
-import uuid
-from types import ModuleType
-from typing import Any, List
+from typing import Any, List, Optional
 
 import hstreamdb
 import hstreamdb.sync
 from seeding import SEED
 from server_process import ServerTestCase
+from table_case import library
 
 
 class WithStream(ServerTestCase):
@@ -91,15 +90,8 @@ class Forwarding(WithStream):
 
 
 class Tables(WithStream):
-    def modules(self) -> List[ModuleType]:
-        names = ["hstreamdb.frames", "hstreamdb.arrow", "numpy", "pandas", "pyarrow"]
-        try:
-            return [importlib.import_module(name) for name in names]
-        except ImportError as error:
-            self.skipTest(str(error))
-
     def test_nested_columns_of_parquet_arrive_whole(self) -> None:
-        frames, arrow, _, pd, pa = self.modules()
+        pd, pa = library("pandas"), library("pyarrow")
         row = {
             "tags": ["a", "b"],
             "embedding": [n / 7 for n in range(1536)],
@@ -109,56 +101,32 @@ class Tables(WithStream):
         }
         table = pa.Table.from_pylist([row, dict.fromkeys(row)])
         file = io.BytesIO()
-        importlib.import_module("pyarrow.parquet").write_table(table, file)
-        frames.append(self.producer, pd.read_parquet(file))
-        arrow.append(self.producer, table.to_batches()[0])
-        stored = dict(row, order={"lines": [{"price": "1.10", "day": "2026-01-02"}]})
-        self.assertEqual(self.values(), [stored, dict.fromkeys(row)] * 2)
+        library("pyarrow.parquet").write_table(table, file)
+        self.producer.append_table(pd.read_parquet(file))
+        self.producer.append_table(table.to_batches()[0])
+        self.assertEqual(self.values(), [row, dict.fromkeys(row)] * 2)
 
-    def test_cells_of_numpy_and_pandas_keep_their_value(self) -> None:
-        frames, _, np, pd, _ = self.modules()
-        cells = [
-            (np.int64(7), 7),
-            (np.bool_(True), True),
-            (np.float32(0.5), 0.5),
-            ((1, "a"), [1, "a"]),
-            ({3}, [3]),
-            (np.eye(2), [[1, 0], [0, 1]]),
-            (np.ma.array([1, 2], mask=[False, True]), [1, None]),
-            (np.array(["2026-01-02T03:04:05.000000006", "NaT"], "M8[ns]"), ["2026-01-02T03:04:05.000000006", None]),
-            ([pd.NA, pd.NaT, np.nan], [None, None, None]),
-            (uuid.UUID(int=1), "00000000-0000-0000-0000-000000000001"),
-            (decimal.Decimal("1.10"), "1.10"),
-            (datetime.timedelta(hours=1), "1:00:00"),
-            (pd.Timedelta(hours=1), "P0DT1H0M0S"),
-            (pd.Period("2026-01"), "2026-01"),
-            (pd.Interval(0, 1), "(0, 1]"),
-        ]
-        frames.append(self.producer, pd.DataFrame({"x": pd.Series([cell for cell, _ in cells], dtype=object)}))
-        # repr tells True from 1.
-        self.assertEqual(repr([value["x"] for value in self.values()]), repr([stored for _, stored in cells]))
-
-    def test_other_cells_are_refused_with_field_and_row(self) -> None:
-        frames, arrow, np, pd, pa = self.modules()
-        for cell in (object(), bytearray(b"x"), pd.Series(range(100)), np.zeros(1, "i4,i4")):
-            with self.assertRaisesRegex(TypeError, r'field "x\.items\[0\]" in row 1'):
-                frames.append(self.producer, pd.DataFrame({"x": [{}, {"items": [cell]}]}))
-        with self.assertRaisesRegex(TypeError, r'field "x\[0\]" in row 0: bytes'):
-            arrow.append(self.producer, pa.table({"x": [[b"\xff"]]}))
-        with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, r'field "x\[1\]": .*NaN'):
-            arrow.append(self.producer, pa.table({"x": [[1.0, float("nan")]]}))
-        times = pa.list_(pa.struct([("at", pa.time64("ns"))]))
-        with self.assertRaisesRegex(TypeError, r'field "x\[\]\.at": .*nanoseconds'):
-            arrow.append(self.producer, pa.table({"x": pa.array([[{"at": 1}]], times)}))
-        frame = pd.DataFrame({"x": [np.arange(2000)]})
-        with self.assertRaisesRegex(TypeError, "partition key"):
-            frames.append(self.producer, frame, key="x")
-        with self.assertRaisesRegex(TypeError, "frames.append"):
-            self.producer.append_many(frame)
-        with self.assertRaisesRegex(TypeError, "ndarray"):
-            self.producer.append(np.array(["a", None]))
-        self.assertEqual(self.values(), [])
+    def test_only_a_buffer_of_bytes_is_a_payload(self) -> None:
+        np, pd = library("numpy"), library("pandas")
+        frame = pd.DataFrame({"item": ["lamp", "desk"], "price": [40, 250]})
+        for records in frame, frame.to_records(index=False), frame.price.values, np.zeros((2, 2)):
+            with self.assertRaisesRegex(TypeError, "append_table"):
+                self.producer.append_many(records)
+        for payload in np.array(["a", None]), np.zeros((2, 2), "u1"), np.uint8(7), array.array("d", [1.5]):
+            with self.assertRaises(TypeError):
+                self.producer.append(payload)
+        self.producer.append_many([np.array([1, 2], "u1"), memoryview(b"abc")[::2], array.array("B", [3])])
+        self.assertEqual(self.values(), [b"\x01\x02", b"ac", b"\x03"])
 
 
-if __name__ == "__main__":
-    unittest.main()
+class JsonCodecs(unittest.TestCase):
+    def test_a_value_that_the_text_would_lose_is_refused(self) -> None:
+        pydantic, msgspec = library("pydantic"), library("msgspec")
+        login = pydantic.create_model("Login", x=(pydantic.SecretStr, ...))
+        for value in (
+            login(x="secret"),
+            pydantic.create_model("Reading", x=(Optional[float], ...))(x=float("nan")),
+            msgspec.defstruct("Reading", [("x", Optional[float])])(x=float("inf")),
+        ):
+            with self.assertRaisesRegex(hstreamdb.InvalidArgumentError, 'field "x"'):
+                hstreamdb.ReceivedRecord(value, codec=hstreamdb.JsonCodec(type(value)))

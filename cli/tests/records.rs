@@ -131,15 +131,15 @@ fn keys_come_from_fields_columns_and_separators() {
 fn failed_lines_are_reported_by_number_and_can_be_retried() {
     let cluster = Cluster::start(&[("s", 1)]);
     let long = format!("{{\"a\":\"{}\"}}", "x".repeat(9 << 20));
-    let lines =
-        ["{\"a\":1}", "{\"a\":", "", "[1]", "{\"a\":9007199254740993}", &long, "{\"b\":2}", "{\"a\":3}"];
+    let digits = format!("{{\"a\":5,\"n\":{}}}", "7".repeat(39));
+    let lines = ["{\"a\":1}", "{\"a\":", "", "[1]", &digits, &long, "{\"b\":2}", "{\"a\":3}"];
     cluster.file("in.ndjson", lines.join("\n"));
     let (code, stdout, stderr) = cluster.run(&["append", "s", "in.ndjson", "--key-from", "a"]);
     assert_eq!((code, stdout.as_str()), (Some(1), "2 records stored\n"));
     for says in [
         "in.ndjson: line 2: not stored: it is not valid JSON: EOF while parsing a value at column 5",
         "line 4: not stored: it is not a JSON object",
-        "line 5: not stored: it holds the number 9007199254740993",
+        "line 5: not stored: it cannot be stored as an HRecord",
         "line 6: not stored: it is longer than 8 MiB",
         "line 7: not stored: it has no \"a\"",
         "5 lines were not stored; once that is correct, --lines 2,4-7 appends what is missing",

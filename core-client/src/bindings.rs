@@ -7,7 +7,10 @@ pub use crate::producer::{Withdrawer, weak::WeakProducer};
 #[doc(hidden)]
 pub use crate::push_query::{Executed, UnreadError};
 #[doc(hidden)]
-pub use crate::{admin::due_times::DueTimes, record::split_label};
+pub use crate::{
+    admin::due_times::DueTimes,
+    record::{label_refusal, split_label},
+};
 pub use crate::{
     calls::{ArgumentKind, ArgumentSpec, CallGroup, CallSpec, call_table},
     cancel_safe::{CancelSafe, PendingDelivery},

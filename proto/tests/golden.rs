@@ -8,7 +8,7 @@ use hstreamdb_proto::{
     error_body::ErrorBody,
     label::{self, PlainRow, SqlValue},
     partition::{even_range, key_hash},
-    structure,
+    sql_value::struct_codec::struct_of,
 };
 use prost::Message as _;
 use serde_json::Value;
@@ -92,7 +92,7 @@ fn error_bodies_parse_as_published() {
 fn labels_have_their_type_and_plain_value() {
     for case in vectors("labels")["cases"].as_array().unwrap() {
         let (stored, plain) = (&case["stored"], case["plain"].as_str().unwrap());
-        let encoded = structure::parse(&format!(r#"{{"a":{stored}}}"#)).unwrap().encode_to_vec();
+        let encoded = struct_of(&format!(r#"{{"a":{stored}}}"#)).unwrap().encode_to_vec();
         assert_eq!(label::plain(stored.clone()).to_string(), plain);
         assert_eq!(label::json_row(&encoded).unwrap()["a"].to_string(), plain);
         assert_eq!(serde_json::to_string(&PlainRow(&encoded)).unwrap(), format!(r#"{{"a":{plain}}}"#));

@@ -14,12 +14,10 @@ def write(client: hstreamdb.sync.SyncClient) -> None:
 
 
 def relay(client: hstreamdb.sync.SyncClient) -> None:
-    stored = {}
     for batch in client.stream_reader("written", until="latest", codec=Sample):
         for record in batch:
             sample = record.value()
             field, expected = CASES[sample.n]
-            stored[sample.n] = record.json()[field]
             value, route = getattr(sample, field), sample.route + " python"
             assert (type(value), value) == (type(expected), expected), sample
             client.append("relayed", Sample(sample.n, route + " codec", **{field: value}))
@@ -28,7 +26,7 @@ def relay(client: hstreamdb.sync.SyncClient) -> None:
             client.execute(insert, [sample.n, route + " insert", value])
     for n, (field, value) in CASES.items():
         select = f"SELECT {field} AS v FROM written WHERE n = {n} AND route = 'python'"
-        for parameter in [value, client.execute(select)[0]["v"], stored[n]]:
+        for parameter in [value, client.execute(select)[0]["v"]]:
             found = client.select(f"SELECT n FROM written WHERE route = 'python' AND {field} = $1", [parameter]).all()
             assert found == [{"n": n}], (parameter, found)
         select = f"SELECT n FROM relayed WHERE route LIKE 'python python %' AND {field} = $1"

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, Callable
 
 import changes
+import documents
 import hstreamdb.sync
 from hstreamdb.testing import Server
 from model import BUILD, Sample
@@ -119,6 +120,7 @@ def main() -> int:
                     route = f"{writer} {reader} {way}"
                     test(route, check_stored, client, "relayed", route)
         changes.run_tests(test, server.url, client)
+        documents.run_tests(test, server, client)
     print(f"values: {outcomes.count(True)} passed, {outcomes.count(False)} failed")
     return outcomes.count(False)
 

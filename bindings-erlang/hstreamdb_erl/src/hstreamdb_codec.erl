@@ -15,21 +15,21 @@
 %% Two codecs need no module. `structured' converts maps of {@type hstreamdb:native_value()} terms. A {@type schema()}
 %% also validates the fields, and gives them its own keys. `{union, Schemas}' takes several kinds of records. `{elixir,
 %% Codec}' decodes null as `nil', and times and decimals as Elixir's structs. `{strict, Codec}' makes a schema refuse the
-%% values that it would read back as other terms, such as an atom in `any'. With `{lenient, Codec}', a `float' also reads
-%% a decimal whose digits it keeps, and a `string' reads the text of a decimal, a date, a time or an interval.
+%% values that it would read back as other terms, such as an atom in `any'.
 -module(hstreamdb_codec).
 
 -export([check/2, encode/2, decode/2, decode_row/3, with_value/3, encode_records/2]).
 -export_type([t/0, schema/0, type/0]).
 
 -type t() :: built_in() | {elixir, built_in()} | adjusted() | module().
--type adjusted() :: {strict | lenient, declared() | {elixir, declared()} | adjusted()}.
+-type adjusted() :: {strict, declared() | {elixir, declared()}}.
 -type built_in() :: structured | declared().
 -type declared() :: schema() | {union, [schema(), ...]}.
 %% The type of each field. An Elixir struct with types as its values decodes to that struct. Decoding ignores other
 %% fields, and encoding refuses them.
 -type schema() :: #{atom() | binary() => type() | module()}.
 %% `string', `uuid' and `bytes' are binaries. A missing optional field is `undefined', or `nil' anywhere in a struct.
+%% A `float' also reads a decimal whose digits it keeps, and a `string' the text of a decimal, a date, a time or an interval.
 %% A missing field of the type `{default, Type, Value}' is stored and read as `Value'. In `any', atoms and keys are read back as binaries.
 -type type() ::
     integer | float | boolean | string | uuid | bytes | any
@@ -104,7 +104,7 @@ decode_row(structured, _Native, Row) -> {ok, Row};
 decode_row(Codec, _Native, Row) -> convert(Codec, Row).
 
 %% A module chooses its own terms.
-in_elixir({Rule, Codec}) when Rule =:= strict; Rule =:= lenient -> {Rule, in_elixir(Codec)};
+in_elixir({strict, Codec}) -> {strict, in_elixir(Codec)};
 in_elixir({elixir, _} = Codec) -> Codec;
 in_elixir(Module) when is_atom(Module), Module =/= structured -> Module;
 in_elixir(Codec) -> {elixir, Codec}.
@@ -128,14 +128,9 @@ fields(#{kind := hrecord, payload := Payload}, Form) -> hstreamdb_hrecord:decode
 fields(#{kind := raw, payload := Payload}, _Form) -> hstreamdb_reply:call(hstreamdb_nif:payload_row(Payload, false)).
 
 direction({strict, _Codec}) -> encode;
-direction({lenient, Codec}) -> direction(Codec);
 direction(_Codec) -> convert.
 
-reading({lenient, _Codec}) -> lenient;
-reading({strict, Codec}) -> reading(Codec);
-reading(_Codec) -> decode.
-
-language({Rule, Codec}) when Rule =:= strict; Rule =:= lenient -> language(Codec);
+language({strict, Codec}) -> language(Codec);
 language({elixir, Schema}) -> {structs, Schema};
 language(Schema) -> {erlang, Schema}.
 
@@ -143,17 +138,9 @@ convert({elixir, structured}, Fields) ->
     {ok, hstreamdb_elixir:from_native(Fields)};
 convert(Codec, Fields) when not is_atom(Codec) ->
     {Language, Schema} = language(Codec),
-    case hstreamdb_schema:cast(reading(Codec), Language, Schema, Fields) of
-        {ok, _} = Decoded ->
-            ok = hstreamdb_schema_warnings:of_other_type(Schema, Fields),
-            Decoded;
-        {error, Reason} ->
-            Advice =
-                case hstreamdb_schema:cast(lenient, Language, Schema, Fields) of
-                    {ok, _} -> <<"; the codec {lenient, Schema} reads it">>;
-                    {error, _} -> <<>>
-                end,
-            hstreamdb_reply:failed(codec, <<"decode value: ", Reason/binary, Advice/binary>>, false)
+    case hstreamdb_schema:cast(decode, Language, Schema, Fields) of
+        {ok, _} = Decoded -> Decoded;
+        {error, Reason} -> hstreamdb_reply:failed(codec, <<"decode value: ", Reason/binary>>, false)
     end;
 convert(Module, Content) ->
     try

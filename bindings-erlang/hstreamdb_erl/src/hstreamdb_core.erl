@@ -37,7 +37,7 @@ warn_of_erlang_values() ->
     erlang:module_loaded(elixir) andalso
         ?LOG_WARNING(
             "this client returns Erlang's values, such as :undefined for NULL, which is truthy in Elixir; connect with "
-            "native: :elixir for nil, DateTime and Decimal, or with native: true to keep Erlang's",
+            "HStreamDB.connect for nil, DateTime and Decimal, or with native: true to keep Erlang's",
             #{domain => [hstreamdb]}
         ).
 

@@ -3,21 +3,20 @@
 
 -include_lib("kernel/include/logger.hrl").
 
--export([warn/3, is_first/2, key/2]).
+-export([warn/3, key/1]).
 
 %% Bounds the persistent terms of a program that creates subjects without end. Subjects in one slot share a warning.
 -define(MAX_SLOTS, 4096).
 
 -spec warn(term(), string(), [term()]) -> ok.
 warn(Subject, Text, Arguments) ->
-    _ = is_first(warning, Subject) andalso ?LOG_WARNING(Text, Arguments, #{domain => [hstreamdb]}),
+    _ = is_first(Subject) andalso ?LOG_WARNING(Text, Arguments, #{domain => [hstreamdb]}),
     ok.
 
--spec is_first(atom(), term()) -> boolean().
-is_first(Kind, Subject) ->
-    Key = key(Kind, Subject),
+is_first(Subject) ->
+    Key = key(Subject),
     not persistent_term:get(Key, false) andalso persistent_term:put(Key, true) =:= ok.
 
 %% Returns the key of the subject's persistent term.
--spec key(atom(), term()) -> {?MODULE, atom(), non_neg_integer()}.
-key(Kind, Subject) -> {?MODULE, Kind, erlang:phash2(Subject, ?MAX_SLOTS)}.
+-spec key(term()) -> {?MODULE, non_neg_integer()}.
+key(Subject) -> {?MODULE, erlang:phash2(Subject, ?MAX_SLOTS)}.

@@ -68,9 +68,8 @@ check_member(Path, Member) ->
 
 %% `decode' converts the fields of a record, in the form `precise'. `encode' converts a value to native values that
 %% are read back equal. `convert' also takes those that are read back in the form of their type.
-%% `lenient' is like `decode', but floats and strings also read labelled values.
--spec cast(encode | convert | decode | lenient, language(), hstreamdb_codec:type(), term()) -> {ok, map()} | {error, binary()}.
-cast(lenient, Language, Schema, Value) ->
+-spec cast(encode | convert | decode, language(), hstreamdb_codec:type(), term()) -> {ok, map()} | {error, binary()}.
+cast(decode, Language, Schema, Value) ->
     case attempt(decode, Language, [], Schema, Value) of
         {ok, _} = Converted -> Converted;
         {error, _} -> described(attempt(decode, Language, [], widened(Schema), Value))
@@ -158,7 +157,7 @@ cast(Direction, Language, Path, {union, Members}, Value) ->
         {refused, Reason} -> refuse(Path, Reason)
     end;
 cast(decode, Language, Path, #{} = Schema, #{} = Fields) ->
-    maps:from_list(decode_fields(language(Schema, Language), Path, Schema, maps:to_list(Schema), Fields));
+    maps:from_list(decode_fields(language(Schema, Language), Path, maps:to_list(Schema), Fields));
 cast(Direction, _Language, Path, #{} = Schema, #{'__struct__' := Module}) when
     Direction =:= encode, not is_map_key('__struct__', Schema); map_get('__struct__', Schema) =/= Module
 ->
@@ -198,27 +197,22 @@ has_atom(_Type, _Atom) -> false.
 language(#{'__struct__' := _}, erlang) -> elixir;
 language(_Schema, Outer) -> Outer.
 
-decode_fields(Language, Path, Schema, [{'__struct__', _} = Struct | Types], Fields) ->
-    [Struct | decode_fields(Language, Path, Schema, Types, Fields)];
-decode_fields(Language, Path, Schema, [{Name, Type} | Types], Fields) ->
+decode_fields(Language, Path, [{'__struct__', _} = Struct | Types], Fields) ->
+    [Struct | decode_fields(Language, Path, Types, Fields)];
+decode_fields(Language, Path, [{Name, Type} | Types], Fields) ->
     StoredName = stored_name(Name),
     Value =
         case Fields of
             #{StoredName := Stored} -> cast(decode, Language, [Name | Path], Type, Stored);
-            #{} -> missing(Language, [Name | Path], Schema, Type)
+            #{} -> missing(Language, [Name | Path], Type)
         end,
-    [{Name, Value} | decode_fields(Language, Path, Schema, Types, Fields)];
-decode_fields(_Language, _Path, _Schema, [], _Fields) ->
+    [{Name, Value} | decode_fields(Language, Path, Types, Fields)];
+decode_fields(_Language, _Path, [], _Fields) ->
     [].
 
-missing(Language, Path, Schema, {widened, Type}) ->
-    missing(Language, Path, Schema, Type);
-missing(Language, Path, _Schema, {default, Type, Value}) ->
-    default(Language, Path, Type, Value);
-missing(Language, [Name | _] = Path, Schema, Type) ->
-    Nothing = cast(decode, Language, Path, Type, undefined),
-    ok = hstreamdb_schema_warnings:of_struct_default(Schema, Name),
-    Nothing.
+missing(Language, Path, {widened, Type}) -> missing(Language, Path, Type);
+missing(Language, Path, {default, Type, Value}) -> default(Language, Path, Type, Value);
+missing(Language, Path, Type) -> cast(decode, Language, Path, Type, undefined).
 
 %% Returns a default as it is read from a record that stores it.
 default(Language, Path, Type, Value) ->

@@ -45,7 +45,7 @@ encode(Members, Value, IsRecord, Cast) ->
     end.
 
 %% Without its label, a whole float is read as an integer.
-labelled(Forms) -> [{float, #{<<"$numberDouble">> => float_to_binary(Float, [short])}} || {float, Float} <- Forms].
+labelled(Forms) -> [{float, {labelled_float, Float}} || {float, Float} <- Forms].
 
 no_member(Results) -> {no_member, [Failure || {_Member, {error, Failure}} <- Results]}.
 
@@ -53,7 +53,7 @@ no_member(Results) -> {no_member, [Failure || {_Member, {error, Failure}} <- Res
 %% decimal, is it enough that the form is read back as its own member.
 read_back(Members, Forms, Value, Cast) ->
     Readings = [
-        {Stored, without_fits(choose(Members, Read, Cast)), Cast(decode, Member, Read)}
+        {Stored, decode(Members, Read, Cast), Cast(decode, Member, Read)}
      || {Member, Stored} <- Forms, {ok, Read} <- [hstreamdb_hrecord:read_back(Stored)]
     ],
     Same = [Stored || {Stored, AsUnion, _} <- Readings, AsUnion =:= {ok, Value}],
@@ -67,31 +67,12 @@ read_back(Members, Forms, Value, Cast) ->
     end.
 
 -spec decode(members(), term(), cast()) -> result().
-decode(Members, Stored, Cast) ->
-    Chosen = choose(Members, Stored, Cast),
-    ok = warn_of_guess(Members, Stored, Chosen),
-    without_fits(Chosen).
-
-without_fits({fits, [{_Distance, _Member, Value} | _]}) -> {ok, Value};
-without_fits(Result) -> Result.
-
-warn_of_guess(Members, #{} = Fields, {fits, [{{Dropped, _}, Member, _} | Others]}) ->
-    Schemas = [Each || #{} = Each <- Members],
-    case Others of
-        _ when Dropped > 0, length(Schemas) > 1 -> hstreamdb_schema_warnings:of_union(Members, drops_fields);
-        [{{Dropped, _}, _, _} | _] -> hstreamdb_schema_warnings:of_union(Members, fits_several);
-        _ -> hstreamdb_schema_warnings:of_other_type(Member, Fields)
-    end;
-warn_of_guess(_Members, _Stored, _Chosen) ->
-    ok.
-
-%% Without a discriminator or a name, the result is `{fits, Members}', with the closest member first.
-choose(Members, Fields, Cast) when is_map(Fields) ->
+decode(Members, Fields, Cast) when is_map(Fields) ->
     case discriminator(Members) of
         {ok, Field} -> by_discriminator(decode, Members, {Field, maps:get(text(Field), Fields, undefined)}, Fields, Cast);
         none -> by_name(Members, atom_to_binary(name_field(Members)), Fields, Cast)
     end;
-choose(Members, Stored, Cast) ->
+decode(Members, Stored, Cast) ->
     best_fit(Members, Stored, Cast).
 
 by_discriminator(Direction, Members, {Field, Given}, Value, Cast) ->
@@ -115,9 +96,9 @@ by_name(Members, Field, Fields, Cast) ->
 best_fit(Members, Stored, Cast) ->
     Results = [{Member, Cast(decode, Member, Stored)} || Member <- Members],
     %% The sort is stable, so the first of equal members wins.
-    case lists:keysort(1, [{distance(Member, Stored, Value), Member, Value} || {Member, {ok, Value}} <- Results]) of
+    case lists:keysort(1, [{distance(Member, Stored, Value), Value} || {Member, {ok, Value}} <- Results]) of
         [] -> no_member(Results);
-        Fits -> {fits, Fits}
+        [{_Distance, Closest} | _] -> {ok, Closest}
     end.
 
 %% For a map: the stored fields that the member drops, and its own fields that are missing.

@@ -97,13 +97,11 @@ plain_strings_and_numbers_are_accepted_test() ->
             {decimal, <<"12.50">>, {decimal, <<"12.50">>}},
             {decimal, 0.1, {decimal, <<"0.1">>}},
             {decimal, 7, {decimal, <<"7">>}},
-            {uuid, string:uppercase(?UUID), ?UUID},
-            {integer, #{<<"$numberLong">> => <<"7">>}, 7},
-            {float, #{<<"$numberDouble">> => <<"2.5">>}, 2.5}
+            {uuid, string:uppercase(?UUID), ?UUID}
         ]
     ],
-    Json = hstreamdb_testing:record(<<"{\"n\": 1, \"other\": 2}">>),
-    ?assertEqual({ok, #{n => 1}}, hstreamdb:value(Json, #{n => integer})).
+    Json = hstreamdb_testing:record(<<"{\"n\": {\"$numberLong\": \"7\"}, \"x\": {\"$numberDouble\": \"2.5\"}, \"other\": 2}">>),
+    ?assertEqual({ok, #{n => 7, x => 2.5}}, hstreamdb:value(Json, #{n => integer, x => float})).
 
 invalid_records_name_the_field_test() ->
     [

@@ -111,7 +111,6 @@ a_strict_schema_refuses_lost_values_test() ->
             {#{id => integer}, maps:merge(?CREATED, #{id => 7}), "would be read back as a map"},
             {any, [paid], "an atom"},
             {any, #{name => 1}, "the key name"},
-            {any, #{<<"$date">> => <<"x">>}, "a type label"},
             {any, 1 bsl 64, "beyond 64 bits"},
             {{union, [string, uuid, {enum, [new]}]}, new, "another member"}
         ]
@@ -162,20 +161,19 @@ returned_forms(Url) ->
     Fields = [{<<"f", (integer_to_binary(Index))/binary>>, Pair} || {Index, Pair} <- lists:enumerate(Generated ++ Numbers)],
     [Schema, Value] = [maps:from_list([{Field, element(Part, Pair)} || {Field, Pair} <- Fields]) || Part <- [1, 2]],
     {ok, _} = hstreamdb:append_many(Client, Name, [{"", Value}], #{codec => Schema}),
-    [#{payload := Payload} = Record] = read(Queue, Name, 1),
+    [Record] = read(Queue, Name, 1),
     All = ["SELECT * FROM `", Name, "`"],
     [{ok, #{rows := [Native]}}, {ok, #{rows := [Elixir]}}] = [hstreamdb:execute(Client, All, #{native => Form}) || Form <- [true, elixir]],
-    {ok, Labelled} = hstreamdb:hrecord_decode(Payload),
     {ok, Direct} = hstreamdb:record_to_row(Record, #{native => elixir}),
     ?assertEqual([true, true], [lists:member(Decimal, maps:values(Row)) || Row <- [Elixir, Direct]]),
-    [?assertMatch({ok, _}, hstreamdb_codec:encode(Schema, Row)) || Row <- [Native, Elixir, Labelled]],
-    ?assertEqual({ok, Value}, read_as(Labelled, Schema, Schema)),
+    [?assertMatch({ok, _}, hstreamdb_codec:encode(Schema, Row)) || Row <- [Native, Elixir]],
+    ?assertEqual({ok, Value}, read_as(Native, Schema, Schema)),
     %% Without a schema, a binary is a string.
     Untyped = maps:filter(fun(Field, _) -> map_get(Field, Schema) =/= bytes end, Value),
-    [?assertMatch({ok, _}, hstreamdb:hrecord_encode(Row)) || Row <- [Untyped, Native, Elixir, Labelled]],
+    [?assertMatch({ok, _}, hstreamdb:hrecord_encode(Row)) || Row <- [Untyped, Native, Elixir]],
     Missed = [
         {Field, Parameter, Found}
-     || Row <- [Untyped, Native, Elixir, Direct, Labelled],
+     || Row <- [Untyped, Native, Elixir, Direct],
         {Field, Parameter} <- maps:to_list(Row),
         Found <- [hstreamdb_queue:rows(hstreamdb:execute(Client, ["SELECT 1 AS n FROM `", Name, "` WHERE ", Field, " = $1"], [Parameter]))],
         Found =/= {ok, [#{<<"n">> => 1}]}

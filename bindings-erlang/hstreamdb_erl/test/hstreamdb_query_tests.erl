@@ -92,7 +92,7 @@ refused(Pattern, {error, #{kind := invalid_argument, message := Message}}) ->
 charlist(Client) ->
     ok = logger:add_handler(?MODULE, hstreamdb_test_log, #{config => self()}),
     Warns = fun(Call, Sql, Parameters) ->
-        persistent_term:erase(hstreamdb_once:key(warning, charlist)),
+        persistent_term:erase(hstreamdb_once:key(charlist)),
         {ok, _} = hstreamdb:Call(Client, Sql, Parameters),
         %% The calling process runs the handler.
         receive

@@ -62,8 +62,7 @@ impl MapEncoder {
             }
             self.value(value, budget)?;
         }
-        self.wire.end();
-        Ok(())
+        self.wire.end_plain().map_err(|_| Declined::NotPlain)
     }
 
     fn list(&mut self, mut list: Term<'_>, budget: &mut Budget) -> Result<(), Declined> {

@@ -133,7 +133,7 @@ pub fn payload_from(term: Term<'_>) -> Result<Record> {
     if encode_map(term, &mut budget, &mut encoded).is_ok() {
         return Ok(Record { kind: PayloadKind::HRecord, ..Record::raw(encoded) });
     }
-    HRecord::from_serialize(&json_from(term)?).map(|hrecord| Record::hrecord(&hrecord))
+    HRecord::from_labelled_json(&json_from(term)?.to_string()).map(|hrecord| Record::hrecord(&hrecord))
 }
 
 fn key_from<'a>(key: &'a Binary<'_>) -> Result<&'a str> {

@@ -17,7 +17,7 @@ use serde_json::Value as Json;
 use std::cell::RefCell;
 
 mod atoms {
-    rustler::atoms! { struct_name = "__struct__" }
+    rustler::atoms! { struct_name = "__struct__", labelled_float }
 }
 
 /// Exceeds the budget of a normal scheduler.
@@ -112,8 +112,7 @@ impl TypedEncoder<'_> {
             let name = || key.decode::<String>().or_else(|_| key.atom_to_string()).unwrap_or_default();
             self.value(value).map_err(|refusal| refusal.inside(|path| path.in_field(&name())))?;
         }
-        self.wire.end();
-        Ok(())
+        self.wire.end_plain().map_err(|reason| Refusal::of(&reason))
     }
 
     fn list<'a>(&mut self, items: impl Iterator<Item = Term<'a>>) -> Result<(), Refusal> {
@@ -153,7 +152,12 @@ impl TypedEncoder<'_> {
                 }
                 Err(_) => self.scalar(&scalar_of(term)?),
             },
-            _ => self.scalar(&scalar_of(term)?),
+            _ => match term.decode::<(Atom, f64)>() {
+                Ok((tag, number)) if tag == atoms::labelled_float() => {
+                    self.label(&SqlValue::Float(number).to_labelled())
+                }
+                _ => self.scalar(&scalar_of(term)?),
+            },
         }
     }
 

@@ -10,7 +10,7 @@ use crate::{
 use bytes::Bytes;
 use hstreamdb::{
     Error, ErrorKind, RecordId,
-    bindings::{FieldPath, Value, label::MAX_PLAIN_INTEGER},
+    bindings::{FieldPath, Value, label::MAX_PLAIN_INTEGER, label_refusal},
 };
 use rustler::{
     Atom, Binary, Encoder, Env, ListIterator, MapIterator, Term, TermType, types::tuple::get_tuple,
@@ -188,7 +188,16 @@ fn map_value(labels: Labels, map: Term<'_>, depth: usize) -> Result<Value, Refus
             }
         }
     }
-    Ok(Value::Map(pairs))
+    let is_like_label = matches!(&pairs[..], [(Value::Text(name), _)] if name.starts_with('$'));
+    let map = Value::Map(pairs);
+    if is_like_label
+        && labels == Labels::All
+        && depth > 0
+        && let Some(reason) = label_refusal(&Json::from(map.clone()).to_string())
+    {
+        return Err(refuse(reason));
+    }
+    Ok(map)
 }
 
 fn atom_value(term: Term<'_>) -> Result<Value, Refusal> {

@@ -14,8 +14,7 @@ from typing import Any, Callable, NamedTuple, Optional
 
 from . import _annotations
 from ._annotations import bare, class_of, is_named_tuple, is_typed_dict, is_union
-from ._event_types import event_union, naming_twins, union_encoder
-from ._guesses import Guesses
+from ._event_types import event_union, name_remover, naming_twins, union_encoder
 from ._json_codec import json_functions
 from ._libraries import (
     Converter,
@@ -175,10 +174,11 @@ def _adapter(converter: Converter) -> Adapter:
         return fields
 
     verify = RoundTrip(shape, encode_fields, decode, simplify, field_name).verify
-    guesses, plan = Guesses(shape), plan_of(shape)
+    plan = plan_of(shape)
     # A model with a plan runs no code of the application, so a failed attempt has no effects.
-    validate = converter.validate if plan and not guesses.unions else None
-    read = guesses.watching(decode)
+    validate = converter.validate if plan else None
+    remove_name = name_remover(shape)
+    read = decode if remove_name is None else lambda fields: decode(remove_name(fields))
     return Adapter(encode_fields, read, True, verify, plan, can_build(shape), digit_restorer(shape), validate)
 
 

@@ -1,11 +1,11 @@
 """Stores which class a record has."""
 
 from collections.abc import Collection, Mapping
-from typing import Any, Callable, Dict, List, Tuple
+from typing import Any, Callable, Dict, List, Optional, Tuple
 
 from ._annotations import is_typed_dict
 from ._shapes import Convert, Either, Entries, Items, Model, Row, Scalar, Shape, generic_origin, unwrapped
-from ._unions import Members
+from ._unions import ESCAPED_TYPE, TYPE, Members, field_names, without
 
 
 def event_union(hint: Any, shape: Shape) -> Either:
@@ -56,6 +56,24 @@ def union_encoder(members: Members, encoders: Dict[type, Convert]) -> Convert:
         return {**fields, members.name_field: name}
 
     return encode
+
+
+def name_remover(shape: Shape) -> Optional[Convert]:
+    """For a class that forbids unknown fields, returns a function that removes the name that a union has stored."""
+    model = unwrapped(shape)
+    if not isinstance(model, Model) or model.extra != "forbid":
+        return None
+    known = field_names(model).union(model.computed, (path[0] for field in model.fields for path in field.sources))
+    # A generic class has a name such as `Page[Item]`.
+    own_name = model.cls.__name__.partition("[")[0]
+
+    def remove_name(fields: Dict[str, Any]) -> Any:
+        field = ESCAPED_TYPE if ESCAPED_TYPE in fields else TYPE
+        name = fields.get(field)
+        is_own = isinstance(name, str) and name.partition("[")[0] == own_name
+        return without(fields, field) if is_own and field not in known else fields
+
+    return remove_name
 
 
 def _describes(shape: Shape, value: Any) -> bool:

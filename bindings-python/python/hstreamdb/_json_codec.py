@@ -2,25 +2,21 @@
 
 import functools
 import json
-import re
 import weakref
-from typing import Any, Dict, Optional, Set, Tuple
+from typing import Any, Dict, Optional, Tuple
 
 from . import _annotations
 from ._annotations import bare, class_of, is_typed_dict, is_union
 from ._conversions import ABSENT, are_equal
-from ._event_types import event_union, member_finder
-from ._guesses import Guesses
+from ._event_types import event_union, member_finder, name_remover
 from ._json_formats import Format, Options, format_of, parse_exactly, text_of
+from ._json_losses import refuse_losses
 from ._libraries import checking
-from ._refusals import changed
-from ._shapes import Anything, Convert, Either, Entries, Foreign, Model, Shape, stored_choice, unwrapped, within
-from ._unions import ESCAPED_TYPE, TYPE, Members, field_names, may_take_name
+from ._refusals import changed, converted_twice
+from ._shapes import Convert, Either, Foreign, Model, Shape, stored_choice, unwrapped, within
+from ._unions import ESCAPED_TYPE, TYPE, Members, field_names
 from ._validation import validator
 from .codec import JsonCodec
-
-#: Bounds the memory of a program that creates classes without end.
-_MAX_CHECKED_CLASSES = 1024
 
 #: The encoder, the strict encoder and the decoder.
 _Functions = Tuple[Convert, Convert, Convert]
@@ -51,26 +47,25 @@ def _functions(hint: Any, _order: Any, library: Optional[str], options: Tuple[Tu
     cls, dump = class_of(bare(hint)), form.dump
     has_class = isinstance(cls, type) and not is_event and not is_typed_dict(cls)
     dump_instance = checking(cls, dump) if has_class else dump
-    checked: Set[type] = set()
+    models = {each.cls: each for each in within(form.shape) if isinstance(each, Model)}
 
     def round_trip(value: Any) -> Tuple[bytes, Any]:
         text = _object(dump_instance(value), value)
         try:
             return text, form.load(text)
         except Exception as cause:
+            refuse_losses(models, value, None)
             reason = "the library cannot read its JSON back; correct the value, its type or the codec's options: %s"
             raise ValueError(reason % cause) from cause
 
     def encode(value: Any) -> Any:
-        if type(value) in checked:
-            return dump(value)
-        # A model or an option that makes records unreadable shows in the first value.
-        text, _ = round_trip(value)
-        if len(checked) < _MAX_CHECKED_CLASSES:
-            checked.add(type(value))
+        text, back = round_trip(value)
+        if not are_equal(value, back):
+            refuse_losses(models, value, back)
+            again = dump(back)
+            if again != text and dump(form.load(again)) != again:
+                raise converted_twice("")
         return text
-
-    models = {each.cls: each for each in within(form.shape) if isinstance(each, Model)}
 
     def encode_strictly(value: Any) -> Any:
         text, back = round_trip(value)
@@ -97,48 +92,19 @@ def _require_equal(models: Dict[type, Model], value: Any, back: Any, path: str) 
 
 
 def _decoder(form: Format) -> Convert:
-    guesses, load = Guesses(form.shape), form.load
-    convert, unions, needs_check = guesses.watching(form.convert), guesses.unions, _name_finder(form.shape)
-    # `needs_check` covers the union that is the codec.
-    covered = {form.shape} if isinstance(form.shape, Either) and form.shape.is_codec else set()
-
-    def load_watched(text: bytes) -> Any:
-        fields = form.parse(text)
-        if type(fields) is not dict:
-            return load(text)
-
-        def load_kept(kept: Dict[str, Any]) -> Any:
-            if kept is fields:
-                return load(text)
-            return load(text_of({name: part for name, part in parse_exactly(text).items() if name in kept}).encode())
-
-        return guesses.read(fields, load_kept)
+    remove_name = name_remover(form.shape)
 
     def decode(payload: Any) -> Any:
         if type(payload) is not bytes:
-            return convert(payload)
-        if needs_check(payload) or (unions and unions != covered):
-            return load_watched(payload)
-        return load(payload)
+            return form.convert(payload if remove_name is None else remove_name(payload))
+        if remove_name is not None and b'type"' in payload:
+            fields = parse_exactly(payload)
+            kept = remove_name(fields) if type(fields) is dict else fields
+            if kept is not fields:
+                return form.load(text_of(kept).encode())
+        return form.load(payload)
 
     return decode
-
-
-def _name_finder(shape: Shape) -> Convert:
-    """Returns a quick test for the texts whose class `Guesses` may doubt. Only those are parsed twice."""
-    shape = unwrapped(shape)
-    if isinstance(shape, Either) and shape.is_codec:
-        members = Members(shape)
-        start = b'{"%s":' % _name_field(members).encode()
-        return lambda text: members.discriminator is None and not text.startswith(start)
-    parts = list(within(shape))
-    if not any(isinstance(each, (Anything, Entries)) or _may_have_type(each) for each in parts):
-        return re.compile(rb'type"(?<=["$]type")').search
-    # `type` is ordinary data here. A union writes the name of a class first.
-    tops = map(unwrapped, shape.members if isinstance(shape, Either) else [shape])
-    if all(isinstance(each, Model) and TYPE in field_names(each) and not may_take_name(each) for each in tops):
-        return re.compile(rb'\{\s*"\$type"').match
-    return re.compile(rb'\{\s*"\$?type":\s*"[^a-z]').match
 
 
 def _may_have_type(shape: Shape) -> bool:

@@ -140,7 +140,6 @@ def option_table() -> List[Dict[str, str]]:
     """Returns one dict per option, with the keys scope, name, kind, unit, default and doc."""
 
 def _native_values(fields: Dict[str, Any]) -> Dict[str, Any]: ...
-def _number_key(number: str) -> str: ...
 def _parse_record_id(text: str) -> Tuple[int, int, int]: ...
 def _published_records(batch: "ReceivedBatch", record: type, header: type, time: Any) -> List[Any]: ...
 
@@ -1203,6 +1202,7 @@ class Producer(Generic[_P]):
         nan: Literal["error", "keep", "null"] = "error",
         convert: bool = False,
         on_misfit: Optional[Literal["warn", "refuse", "ignore"]] = None,
+        return_ids: Literal[False] = False,
     ) -> TableReport:
         """Appends each row of a table as a structured record, and returns the number of rows once all are
         stored.
@@ -1218,7 +1218,8 @@ class Producer(Generic[_P]):
         `"ignore"`. `convert` converts the values to those columns. Both default to the producer's options.
 
         A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`:
-        the number of rows, with `stored`, `skipped` and `last_sequence`.
+        the number of rows, with `stored`, `skipped` and `last_sequence`. With `return_ids`, the result is
+        the list of the records' ids.
 
         Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of
         `append`. The error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All
@@ -1235,7 +1236,20 @@ class Producer(Generic[_P]):
         nan: Literal["error", "keep", "null"] = "error",
         convert: bool = False,
         on_misfit: Optional[Literal["warn", "refuse", "ignore"]] = None,
+        return_ids: Literal[False] = False,
     ) -> int: ...
+    @overload
+    async def append_table(
+        self,
+        table: _ArrowStream,
+        *,
+        key: Optional[str] = None,
+        first_sequence: Optional[int] = None,
+        nan: Literal["error", "keep", "null"] = "error",
+        convert: bool = False,
+        on_misfit: Optional[Literal["warn", "refuse", "ignore"]] = None,
+        return_ids: Literal[True],
+    ) -> List[RecordId]: ...
     def flush(self) -> Future[None]:
         """Sends all open batches and waits until every earlier record is stored or has failed.
 
@@ -1399,6 +1413,7 @@ class SyncProducer(Generic[_P]):
         nan: Literal["error", "keep", "null"] = "error",
         convert: bool = False,
         on_misfit: Optional[Literal["warn", "refuse", "ignore"]] = None,
+        return_ids: Literal[False] = False,
     ) -> TableReport:
         """Appends each row of a table as a structured record, and returns the number of rows once all are
         stored.
@@ -1414,7 +1429,8 @@ class SyncProducer(Generic[_P]):
         `"ignore"`. `convert` converts the values to those columns. Both default to the producer's options.
 
         A producer with a `name` numbers the rows from `first_sequence`. The result is then a `TableReport`:
-        the number of rows, with `stored`, `skipped` and `last_sequence`.
+        the number of rows, with `stored`, `skipped` and `last_sequence`. With `return_ids`, the result is
+        the list of the records' ids.
 
         Raises `InvalidArgumentError` for a column or value that cannot be stored, and the errors of
         `append`. The error's `errors` lists the failed and the unsent rows as `(start, end, error)`. All
@@ -1431,7 +1447,20 @@ class SyncProducer(Generic[_P]):
         nan: Literal["error", "keep", "null"] = "error",
         convert: bool = False,
         on_misfit: Optional[Literal["warn", "refuse", "ignore"]] = None,
+        return_ids: Literal[False] = False,
     ) -> int: ...
+    @overload
+    def append_table(
+        self,
+        table: _ArrowStream,
+        *,
+        key: Optional[str] = None,
+        first_sequence: Optional[int] = None,
+        nan: Literal["error", "keep", "null"] = "error",
+        convert: bool = False,
+        on_misfit: Optional[Literal["warn", "refuse", "ignore"]] = None,
+        return_ids: Literal[True],
+    ) -> List[RecordId]: ...
     def flush(self) -> None:
         """Sends all open batches and waits until every earlier record is stored or has failed.
 

@@ -20,7 +20,7 @@ from ._shapes import (
     unwrapped,
     within,
 )
-from ._unions import TYPE, Members, may_take_name
+from ._unions import Members
 
 #: A kind and its detail.
 Plan = Tuple[str, Any]
@@ -103,9 +103,6 @@ def _model(model: Model, enclosing: Tuple[Model, ...]) -> Tuple[type, List[Any]]
     fields: List[Any] = []
     for position, field in enumerate(model.fields):
         plan = _plan(field.shape, (*enclosing, model))
-        if field.name == TYPE and not enclosing and may_take_name(model):
-            # The general path warns of this value.
-            plan = "limited", (plan, [("ne", model.cls.__name__)])
         fields.append((field.name, sys.intern(field.attribute), position, plan))
     if model.tag is not None:
         fields.append((model.tag[0], None, 0, _constant(model.tag[1])))

@@ -65,12 +65,6 @@ def unreadable(cause: BaseException, stored: Dict[str, Any]) -> ValueError:
     return error
 
 
-def with_label(error: Exception, path: str) -> ValueError:
-    """Adds to the error of an unreadable record that the dict at `path` is read as a type label."""
-    reason = "its only key makes the dict a type label; to store it as a dict, rename the key or add another"
-    return ValueError("%s; %s" % (error, ValidationError(reason, path)))
-
-
 def _argument_path(error: BaseException, stored: Dict[str, Any]) -> Optional[str]:
     """Finds the field whose native value the application's code held when it failed."""
     paths = {id(value): path for path, value in _leaves(stored, "") if isinstance(value, _NATIVE)}

@@ -2,13 +2,13 @@
 
 from collections import OrderedDict
 from collections.abc import Mapping
-from typing import Any, Callable, Dict, Iterator, Optional, Set, Tuple
+from typing import Any, Callable, Dict, Iterator, Optional, Tuple
 
 from ._conversions import ABSENT, SEQUENCES, Conversions, are_equal, is_root_model
 from ._native import _native_values
 from ._numbers import float_finder, with_decimals
-from ._refusals import changed, converted_twice, unreadable, with_label
-from ._shapes import Anything, Convert, Either, Model, Shape, is_generated, within
+from ._refusals import changed, converted_twice, unreadable
+from ._shapes import Convert, Either, Model, Shape, is_generated, within
 from ._unions import ESCAPED_TYPE, Members
 from ._validation import ValidationError
 
@@ -29,18 +29,9 @@ class RoundTrip:
         self._has_floats = float_finder(shape)
         self._decode = decode
         self._simplify = simplify
-        self._field_name = field_name
         self._models = {each.cls: each for each in within(shape) if isinstance(each, Model) and each.cls is not dict}
         self._conversions = Conversions(self._models, field_name)
-        self._is_typed = not _is_untyped(shape)
         self._trusts_equality = all(map(_compares_fields, self._models))
-        #: The class and the attribute of each field that can hold values of any type.
-        self._untyped: Set[Tuple[type, str]] = {
-            (cls, field.attribute)
-            for cls, model in self._models.items()
-            for field in model.fields
-            if _is_untyped(field.shape)
-        }
         #: For each member of a union, the field that can name it.
         self._type_fields: Dict[type, str] = {}
         for members in (Members(each) for each in within(shape) if isinstance(each, Either)):
@@ -62,7 +53,7 @@ class RoundTrip:
         except Exception as cause:
             back, error = ABSENT, unreadable(cause, stored)
         else:
-            error = self._difference(value, back, "", self._is_typed)
+            error = self._difference(value, back, "")
         has_floats = self._has_floats is not None and type(fields) is not _Declared and self._has_floats(value)
         if error is None:
             return _Declared(self._encode(back)) if has_floats else None
@@ -73,27 +64,10 @@ class RoundTrip:
             return _Declared(revised) if type(fields) is _Declared else revised
         # A validator may have changed its argument.
         stored = _native_values(fields)
-        label_path = next(self._labels(fields, stored, ""), None) if back is ABSENT else None
-        if label_path is not None:
-            raise with_label(error, label_path) from error.__cause__
         if is_strict or back is ABSENT:
             raise error
         self._check_conversions(value, stored, back)
         return _Declared(with_decimals(stored, _native_values(self._encode(back)))) if has_floats else None
-
-    def _labels(self, encoded: Any, stored: Any, path: str) -> Iterator[str]:
-        """Yields the path of each dict that a reader takes for a type label."""
-        fields = encoded
-        if type(encoded) in self._models and not isinstance(encoded, tuple):
-            fields = self._simplify(encoded)
-        if isinstance(fields, Mapping) and not isinstance(stored, dict):
-            yield path
-        elif isinstance(fields, Mapping):
-            for name, part in zip(map(self._field_name, fields), fields.values()):
-                yield from self._labels(part, stored.get(name, {}), "%s.%s" % (path, name))
-        elif isinstance(fields, SEQUENCES) and isinstance(stored, list):
-            for index, (item, stored_item) in enumerate(zip(fields, stored)):
-                yield from self._labels(item, stored_item, "%s[%d]" % (path, index))
 
     def _check_conversions(self, value: Any, stored: Dict[str, Any], back: Any) -> None:
         """Raises `ValidationError` if the reader converts a part, and would convert the result again."""
@@ -142,25 +116,16 @@ class RoundTrip:
         kept = {name: self._without_unset(parts.get(name), part) for name, part in fields.items() if name not in unset}
         return encoded if all(kept.get(name, ABSENT) is part for name, part in fields.items()) else kept
 
-    def _difference(self, value: Any, back: Any, path: str, is_typed: bool) -> Optional[ValidationError]:
+    def _difference(self, value: Any, back: Any, path: str) -> Optional[ValidationError]:
         """Returns the error for the first part of `value` that is not equal in `back`."""
         if self._trusts_equality and are_equal(value, back):
             return None
         if back is ABSENT:
             return ValidationError("it would not be read back; declare it, or leave it out", path)
-        if isinstance(value, dict) and not isinstance(back, dict) and len(value) == 1:
-            meant = _native_values({"": value})[""]
-            if type(meant) is not dict and is_typed:
-                return self._difference(meant, back, path, is_typed)
-            if type(meant) is not dict:
-                return ValidationError(
-                    "the dict is a type label and would change its type; pass the value itself", path
-                )
         if not self._have_same_layout(value, back):
             return None if are_equal(value, back) and type(value) not in self._models else changed(value, back, path)
-        for step, attribute, part, part_back in self._parts(value, back):
-            part_is_typed = is_typed if attribute is None else (type(value), attribute) not in self._untyped
-            error = self._difference(part, part_back, path + step, part_is_typed)
+        for step, part, part_back in self._parts(value, back):
+            error = self._difference(part, part_back, path + step)
             if error is not None:
                 return error
         return None
@@ -176,27 +141,27 @@ class RoundTrip:
             return isinstance(back, Mapping) and len(back) <= len(value)
         return any(isinstance(value, cls) and isinstance(back, cls) for cls in SEQUENCES) and len(value) == len(back)
 
-    def _parts(self, value: Any, back: Any) -> Iterator[Tuple[str, Optional[str], Any, Any]]:
-        """Yields the step of the path, the attribute if it is one, and both values."""
+    def _parts(self, value: Any, back: Any) -> Iterator[Tuple[str, Any, Any]]:
+        """Yields the step of the path, and both values."""
         if isinstance(value, Mapping):
             for key, part in value.items():
-                yield ".%s" % (key,), None, part, back[key] if key in back else ABSENT
+                yield ".%s" % (key,), part, back[key] if key in back else ABSENT
         elif isinstance(value, SEQUENCES):
             for index, (part, part_back) in enumerate(zip(value, back)):
-                yield "[%d]" % index, None, part, part_back
+                yield "[%d]" % index, part, part_back
         elif is_root_model(value):
-            yield "", None, value.root, back.root
+            yield "", value.root, back.root
         else:
             for field in self._models[type(value)].fields:
                 name = field.attribute
-                yield "." + name, name, getattr(value, name, ABSENT), getattr(back, name, ABSENT)
+                yield "." + name, getattr(value, name, ABSENT), getattr(back, name, ABSENT)
             for name in "__pydantic_extra__", "__pydantic_private__":
                 if getattr(value, name, None):
-                    yield "", name, getattr(value, name), getattr(back, name) or {}
+                    yield "", getattr(value, name), getattr(back, name) or {}
 
     def _with_names(self, value: Any, back: Any, encoded: Any) -> Any:
         """Adds the names of the union members that were read as another class. Returns `encoded` if there are none."""
-        if not self._type_fields or self._difference(value, back, "", True) is None:
+        if not self._type_fields or self._difference(value, back, "") is None:
             return encoded
         cls = next((base for base in type(value).__mro__ if base in self._models), type(value))
         if is_root_model(value):
@@ -225,10 +190,6 @@ class RoundTrip:
             ]
         changes = {name: self._with_names(part, part_back, fields[name]) for name, part, part_back in parts}
         return encoded if all(change is fields[name] for name, change in changes.items()) else {**fields, **changes}
-
-
-def _is_untyped(shape: Shape) -> bool:
-    return any(isinstance(each, Anything) for each in within(shape))
 
 
 def _compares_fields(cls: Any) -> bool:

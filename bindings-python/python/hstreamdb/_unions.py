@@ -2,7 +2,7 @@
 
 from typing import Any, Dict, List, Optional, Sequence, Set, Tuple
 
-from ._shapes import Anything, Choice, Either, Entries, Items, Model, Row, Shape, stored_choice, unwrapped, within
+from ._shapes import Anything, Choice, Either, Entries, Items, Model, Row, Shape, stored_choice, unwrapped
 
 #: The field with the name of the class, and its replacement if a member has a field `type`.
 TYPE, ESCAPED_TYPE = "type", "$type"
@@ -83,17 +83,6 @@ def without(fields: Dict[str, Any], name: Optional[str]) -> Dict[str, Any]:
 
 def field_names(model: Model) -> Set[str]:
     return {field.name for field in model.fields} | ({model.tag[0]} if model.tag else set())
-
-
-def may_take_name(model: Model) -> bool:
-    """Whether the class has a field `type` that could be newer than a record in which `type` names the class."""
-    return any(
-        field.name == TYPE
-        and not field.is_required
-        and not (isinstance(field.default, str) and field.default == model.cls.__name__)
-        and not any(isinstance(each, Choice) for each in within(field.shape))
-        for field in model.fields
-    )
 
 
 def _constants(model: Model) -> Dict[str, List[Any]]:

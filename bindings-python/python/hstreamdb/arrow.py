@@ -1,20 +1,12 @@
-"""Conversion between batches and Apache Arrow tables. Requires `pip install 'hstreamdb[arrow]'`.
-
-Data moves to and from the core in whole batches, never one record at a time.
-"""
+"""Converts batches to Apache Arrow tables. Requires `pip install 'hstreamdb[arrow]'`."""
 
 from typing import Any, Dict, Iterable, List, Optional, Union
 
 import pyarrow as pa
 
-from ._frame_index import with_index
-from ._native import Producer, ReceivedBatch, SyncProducer
-from ._plain_rows import OnMisfit, append_rows, converts
-from .cells import values_of
-from .columns import names_of
-from .keys import key_of
+from ._native import ReceivedBatch
 
-__all__ = ["append", "from_batches", "rows_from_batches"]
+__all__ = ["from_batches", "rows_from_batches"]
 
 #: Columns of `from_batches`.
 SCHEMA = pa.schema(
@@ -70,56 +62,5 @@ def rows_from_batches(
     return pa.table({name: pa.array([row.get(name) for row in rows]) for name in names})
 
 
-def append(
-    producer: Union[Producer, SyncProducer],
-    table: Any,
-    *,
-    key: Optional[str] = None,
-    convert: bool = False,
-    on_misfit: OnMisfit = None,
-) -> Any:
-    """Appends each row of a table or record batch as a structured record.
-
-    Prefer `producer.append_table`, which keeps the types of the columns. Use this function for plain JSON values.
-    `convert` and `on_misfit` are as for `append_table`.
-
-    Returns the result of `producer.append_many`. `key` names the partition key column, which stays in the record. A
-    whole number gives the same key in an integer and a float column. Numbers become floats; times and decimals become
-    strings.
-
-    Raises the errors of `append_many`. Before appending anything, it raises `KeyError` for an unknown column,
-    `ValueError` for duplicate column names, and `TypeError` with the field and row for an unsupported value.
-    """
-    table = with_index(table)
-    is_converted = converts(producer, convert)
-    names = names_of(table.schema.names)
-    if key is not None and key not in names:
-        raise KeyError(key)
-    for name, column in zip(names, table.columns):
-        for chunk in getattr(column, "chunks", [column]):
-            _check_times(name, chunk)
-    columns = [
-        values_of(name, column.to_pylist(), nan_is_missing=False, labels_bytes=is_converted and name != key)
-        for name, column in zip(names, table.columns)
-    ]
-    rows = [dict(zip(names, row)) for row in zip(*columns)]
-    keys = None if key is None else [None if row[key] is None else key_of(key, row[key]) for row in rows]
-    return append_rows(producer, rows, keys, convert, on_misfit)
-
-
 def _each(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> Iterable[ReceivedBatch]:
     return [batches] if isinstance(batches, ReceivedBatch) else batches
-
-
-def _check_times(field: str, array: Any) -> None:
-    """Raises `TypeError` for a time of day with nanoseconds, which `to_pylist` would cut off."""
-    if "time64[ns]" not in str(array.type):
-        return
-    if pa.types.is_time64(array.type):
-        if not array.cast(pa.time64("us"), safe=False).cast(array.type).equals(array):
-            raise TypeError('field "%s": a time of day would lose its nanoseconds; cast it to a string' % field)
-    elif pa.types.is_struct(array.type):
-        for member, values in zip(array.type, array.flatten()):
-            _check_times("%s.%s" % (field, member.name), values)
-    elif hasattr(array, "values"):
-        _check_times(field + "[]", array.values)

@@ -14,7 +14,7 @@ use crate::{
 };
 use arrow_schema::DataType;
 use hstreamdb::{
-    AppendOutcome, Error, ErrorKind, Posted, Producer, RecordBatch,
+    AppendOutcome, Error, ErrorKind, Posted, Producer, RecordBatch, RecordId,
     bindings::{CancelToken, stop_if_named},
 };
 use pyo3::{IntoPyObjectExt as _, ffi, prelude::*};
@@ -46,6 +46,7 @@ pub struct TableAppend {
     nan: String,
     /// For a named producer, the sequence number of the first row.
     first_sequence: Option<u64>,
+    returns_ids: bool,
     cancel: CancelToken,
     /// With the option `tracing`: the span of the call, and its context for each record.
     span: ForkGuard<Mutex<Option<SendSpan>>>,
@@ -71,6 +72,8 @@ struct Window {
     skipped: usize,
     may_have_been_applied: bool,
     failures: Vec<(Range<usize>, Error)>,
+    /// The ids of the resolved rows, if the call returns them.
+    ids: Option<Vec<Option<RecordId>>>,
 }
 
 impl Window {
@@ -97,6 +100,9 @@ impl Window {
         self.bytes -= bytes;
         self.may_have_been_applied |= outcome.may_have_been_applied();
         self.skipped += outcome.ids.iter().flatten().filter(|id| id.is_duplicate()).count();
+        if let Some(ids) = &mut self.ids {
+            ids.extend(&outcome.ids);
+        }
         for (failed, error) in outcome.errors {
             self.failures.push((rows.start + failed.start..rows.start + failed.end, error));
         }
@@ -131,10 +137,16 @@ impl TableAppend {
             key,
             nan,
             first_sequence,
+            returns_ids: false,
             cancel: CancelToken::new(),
             span: ForkGuard::new(Mutex::new(span)),
             attributes: attributes.unwrap_or_default(),
         })
+    }
+
+    /// Makes the ids of the records the result.
+    pub fn returning_ids(self, returns_ids: bool) -> Self {
+        TableAppend { returns_ids, ..self }
     }
 
     fn end_span(&self, error: Option<&Error>) {
@@ -202,7 +214,11 @@ impl TableAppend {
     }
 
     /// Returns the number of rows. For a named producer, it also has the counts.
-    fn report<'py>(&self, py: Python<'py>, window: &Window) -> PyResult<Bound<'py, PyAny>> {
+    fn report<'py>(&self, py: Python<'py>, window: Window) -> PyResult<Bound<'py, PyAny>> {
+        if let Some(ids) = window.ids {
+            let outcome = AppendOutcome { ids, ..AppendOutcome::default() };
+            return Ok(crate::receipt::all_ids(py, outcome)?.into_bound(py));
+        }
         let Some(first) = self.first_sequence else { return window.rows.into_bound_py_any(py) };
         let report = py.import("hstreamdb.reports")?.call_method1("TableReport", (window.rows,))?;
         report.setattr("stored", window.rows - window.skipped)?;
@@ -296,7 +312,7 @@ impl TableAppend {
     /// Appends the rows and returns their number.
     pub fn run<'py>(&self, py: Python<'py>, table: &Bound<'_, PyAny>) -> PyResult<Bound<'py, PyAny>> {
         let _staying = gate::stay(py);
-        let mut window = Window::default();
+        let mut window = Window { ids: self.returns_ids.then(Vec::new), ..Window::default() };
         if let Err(interrupt) = self.append(py, table, &mut window) {
             if self.producer.is_same_process() {
                 stop_if_named(&self.producer, &interrupt);
@@ -309,7 +325,7 @@ impl TableAppend {
         self.end_span(window.failures.first().map(|(_, error)| error));
         match crate::receipt::bulk_error(py, &window.failures, window.may_have_been_applied)? {
             Some(error) => Err(error),
-            None => self.report(py, &window),
+            None => self.report(py, window),
         }
     }
 

@@ -245,8 +245,7 @@ impl<'a> Cells<'a> {
                 }
             }
         }
-        output.encoder.end();
-        Ok(())
+        output.encoder.end_plain().map_err(Mismatch::new)
     }
 }
 

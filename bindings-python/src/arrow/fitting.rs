@@ -1,22 +1,18 @@
 //! Applies the declared columns of a stream to the rows of a frame.
 
 use super::mismatch::Mismatch;
-use crate::{blocking, caller::Caller, errors, fork_guard::ForkGuard, gate};
+use crate::{blocking, caller::Caller, errors, fork_guard::ForkGuard};
 use hstreamdb::{
     Error, ErrorKind, PayloadKind,
     bindings::{
         CancelToken,
-        declared::{
-            FitOptions, Fitter, InputKind, MisfitLog, OnMisfit, Target, TargetLookup,
-            sql_value::{Value, struct_codec},
-        },
+        declared::{FitOptions, Fitter, InputKind, MisfitLog, OnMisfit, Target, TargetLookup},
     },
 };
 use pyo3::prelude::*;
 use std::sync::Arc;
 
 /// The arguments `convert` and `on_misfit` of one call.
-#[pyclass(frozen, module = "hstreamdb._native", name = "_FitRequest")]
 pub struct FitRequest {
     pub lookup: ForkGuard<Arc<TargetLookup>>,
     pub caller: Caller,
@@ -79,40 +75,6 @@ impl FitRequest {
     }
 }
 
-#[pymethods]
-impl FitRequest {
-    #[getter]
-    fn converts(&self, py: Python<'_>) -> PyResult<bool> {
-        Ok(self.options(py)?.converts)
-    }
-
-    /// Checks rows of JSON text, which it reads only if there is a declaration. Returns the converted rows, if any.
-    fn run(&self, py: Python<'_>, rows: &Bound<'_, PyAny>) -> PyResult<Vec<String>> {
-        self.caller.check(py)?;
-        let _staying = gate::stay(py);
-        let mut converted = Vec::new();
-        let Some(mut fitting) = self.begin(py, CancelToken::new())? else { return Ok(converted) };
-        let converts = fitting.options.converts;
-        for (index, row) in rows.try_iter()?.enumerate() {
-            let row: String = row?.extract()?;
-            let payload = fitting.apply(PayloadKind::Raw, row.as_bytes());
-            let payload = payload.map_err(|mismatch| self.invalid(py, format!("row {index}: {mismatch}")))?;
-            if converts {
-                converted.push(payload.and_then(json_of).unwrap_or(row));
-            }
-        }
-        self.end(py, Some(fitting))?;
-        Ok(converted)
-    }
-}
-
-/// Returns a structured payload as JSON with its type labels.
-fn json_of(payload: &[u8]) -> Option<String> {
-    let fields =
-        struct_codec::members(payload).map(|field| Some((field?.0, struct_codec::read(field?.1)?.to_json())));
-    Some(Value::object(fields.collect::<Option<Vec<_>>>()?).to_json())
-}
-
 /// The check of one frame.
 pub struct Fitting {
     fitter: Fitter,
@@ -126,8 +88,8 @@ pub struct Fitting {
 
 impl Fitting {
     /// Checks the next row. Returns its structured payload if it was converted.
-    pub fn apply(&mut self, kind: PayloadKind, payload: &[u8]) -> Result<Option<&[u8]>, Mismatch> {
-        self.fitter.fit(kind, payload);
+    pub fn apply(&mut self, payload: &[u8]) -> Result<Option<&[u8]>, Mismatch> {
+        self.fitter.fit(PayloadKind::HRecord, payload);
         let misfits = self.fitter.misfits();
         if let Some(refused) = misfits.iter().find(|misfit| self.options.refuses(misfit)) {
             return Err(Mismatch::new(&refused.reason));

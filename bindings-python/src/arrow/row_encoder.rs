@@ -70,7 +70,7 @@ impl<'a> RowEncoder<'a> {
             };
             let mut payload = self.output.encoder.finish();
             if let Some(fitting) = fitting {
-                payload = fitting.apply(PayloadKind::HRecord, payload)?.unwrap_or(payload);
+                payload = fitting.apply(payload)?.unwrap_or(payload);
             }
             part.push_view(RecordView {
                 key,

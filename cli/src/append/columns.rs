@@ -152,8 +152,7 @@ impl Columns {
         let object = Value::Object(object);
         let record = match recipe.raw {
             true => Record::raw(object.to_string()),
-            // Its numbers are exact.
-            false => Record::hrecord(&object::hrecord(&object, "")?),
+            false => Record::hrecord(&object::hrecord(&object.to_string())?),
         };
         if let Some(check) = &mut outbox.check {
             check.of_cells = misfits;

@@ -9,6 +9,7 @@ use anyhow::{Result, bail};
 use encoding_rs::Encoding;
 use hstreamdb::Record;
 use hstreamdb_proto::parse::json;
+use hstreamdb_proto::parse::json_fields::Nesting;
 use hstreamdb_proto::parse::lines::LineEnd;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -187,38 +188,6 @@ fn on_one_line(text: &str) -> Cow<'_, str> {
     });
     // Only ASCII bytes were removed, so the result is still UTF-8.
     String::from_utf8(line).map_or(text.into(), Cow::Owned)
-}
-
-/// Tracks the nesting depth while scanning JSON.
-#[derive(Debug, Default)]
-struct Nesting {
-    depth: u64,
-    in_string: bool,
-    is_escaped: bool,
-}
-
-impl Nesting {
-    /// Scans one byte. Returns whether it ends a top-level object, array or string.
-    fn read(&mut self, byte: u8) -> bool {
-        if self.is_escaped {
-            self.is_escaped = false;
-            return false;
-        }
-        match byte {
-            b'\\' if self.in_string => self.is_escaped = true,
-            b'"' => {
-                self.in_string = !self.in_string;
-                return !self.in_string && self.depth == 0;
-            }
-            b'{' | b'[' if !self.in_string => self.depth += 1,
-            b'}' | b']' if !self.in_string => {
-                self.depth = self.depth.saturating_sub(1);
-                return self.depth == 0;
-            }
-            _ => {}
-        }
-        false
-    }
 }
 
 /// A reader that counts lines.

@@ -10,10 +10,12 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use encoding_rs::Encoding;
 use hstreamdb::Record;
+use hstreamdb_proto::parse::json_fields::unquoted;
 use hstreamdb_proto::parse::lines::LineEnd;
 use hstreamdb_proto::parse::time::{Zone, parse_delivery_time};
 use serde::Deserialize;
 use serde_json::Value;
+use serde_json::value::RawValue;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::{BufRead, Read as _};
@@ -102,11 +104,7 @@ fn record(
         text.as_ref().map_err(String::clone)?;
     }
     if format == Format::Lines {
-        let object = recipe.objects.then(|| serde_json::from_slice::<Value>(payload).ok()).flatten();
-        let hrecord = object
-            .filter(Value::is_object)
-            .zip(text.ok())
-            .and_then(|(object, text)| object::hrecord(&object, text).ok());
+        let hrecord = if recipe.objects { text.and_then(object::hrecord).ok() } else { None };
         let record =
             hrecord.map_or_else(|| Record::raw(payload.to_vec()), |hrecord| Record::hrecord(&hrecord));
         return Ok(record.with_key(key));
@@ -134,16 +132,18 @@ struct Stored {
     key: String,
     #[serde(default)]
     attributes: BTreeMap<String, String>,
-    value: Option<Value>,
+    value: Option<Box<RawValue>>,
     base64: Option<String>,
 }
 
 fn stored(text: &str, keeps_due_time: bool) -> Result<Record, String> {
     let stored: Stored = serde_json::from_str(text)
         .map_err(|error| format!("is not a record: {}", describe_json_error(&error)))?;
-    let record = match (stored.value, stored.base64) {
-        (Some(Value::String(text)), None) => Record::raw(text),
-        (Some(value @ Value::Object(_)), None) => Record::hrecord(&object::hrecord(&value, text)?),
+    let record = match (stored.value.as_deref().map(RawValue::get), stored.base64) {
+        (Some(json), None) if json.starts_with('{') => Record::hrecord(&object::hrecord(json)?),
+        (Some(json), None) if json.starts_with('"') => Record::raw(
+            unquoted(json).ok_or("is not a record: its value has half a surrogate pair")?.into_owned(),
+        ),
         (None, Some(text)) => {
             Record::raw(BASE64_STANDARD.decode(text).map_err(|error| format!("is not a record: {error}"))?)
         }

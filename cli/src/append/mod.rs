@@ -75,7 +75,7 @@ pub(crate) struct Append {
     /// Separator between the partition key and the record on each line, as in key@record; \t is a tab
     #[arg(long, value_name = "TEXT", value_parser = separator)]
     separator: Option<String>,
-    /// Store JSON text as it is instead of as an HRecord, whose numbers are doubles
+    /// Store JSON text as it is instead of as an HRecord
     #[arg(long)]
     raw: bool,
     /// Convert the values to the declared columns of the stream or table; an empty CSV cell is null

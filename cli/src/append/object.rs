@@ -5,6 +5,8 @@ use hstreamdb::{HRecord, Record};
 use hstreamdb_proto::parse::number;
 use serde_json::Value;
 
+const TWO_TO_THE_63: f64 = (1_u64 << 63) as f64;
+
 /// Builds a record from a parsed object. If `is_raw`, the payload is the original text.
 ///
 /// # Errors
@@ -20,19 +22,16 @@ pub(super) fn record(object: &Value, text: &str, is_raw: bool, key: &Key) -> Res
     };
     let record = match is_raw {
         true => Record::raw(text.to_owned()),
-        false => Record::hrecord(&hrecord(object, text)?),
+        false => Record::hrecord(&hrecord(text)?),
     };
     Ok(record.with_key(key))
 }
 
 /// # Errors
-/// An HRecord cannot represent the object. The check uses the text, because parsing has already rounded long numbers.
-pub(super) fn hrecord(object: &Value, text: &str) -> Result<HRecord, String> {
-    if let Some(rounded) = number::rounded(text) {
-        return Err(format!("holds {rounded}, which an HRecord would round; write it as text, or use --raw"));
-    }
-    HRecord::from_serialize(object)
-        .map_err(|error| format!("cannot be stored as an HRecord: {}", error.message()))
+/// An HRecord cannot represent the object. Valid type labels stand for their values, because exports have them.
+pub(super) fn hrecord(text: &str) -> Result<HRecord, String> {
+    HRecord::from_labelled_json(text)
+        .map_err(|error| format!("cannot be stored as an HRecord: {}; --raw keeps the text", error.message()))
 }
 
 /// Finds a field. `a.b` selects a nested field, unless a field has exactly that name.
@@ -44,6 +43,12 @@ pub(super) fn find<'a>(object: &'a Value, name: &str) -> Option<&'a Value> {
 pub(super) fn field(object: &Value, name: &str, noun: &str) -> Result<String, String> {
     match find(object, name) {
         Some(Value::String(text)) => Ok(text.clone()),
+        // The parser has rounded an integer beyond 64 bits, so two of them could give the same key.
+        Some(Value::Number(number))
+            if number.is_f64() && number.as_f64().map(f64::abs) >= Some(TWO_TO_THE_63) =>
+        {
+            Err(format!("has a number in {name:?} that is too large to be the {noun}; write it as a string"))
+        }
         Some(Value::Number(number)) => Ok(number::key(&number.to_string()).into_owned()),
         Some(Value::Bool(value)) => Ok(value.to_string()),
         Some(Value::Null) | None => Err(format!("has no {name:?} to take the {noun} from")),
@@ -58,29 +63,13 @@ mod tests {
 
     #[test]
     fn keys_come_from_fields_at_any_depth() {
-        let object =
-            json!({"id": 7, "user": {"name": "Ann", "tags": []}, "a.b": "dot", "none": null, "x": 1e3});
+        let object = json!({"id": 7, "user": {"name": "Ann", "tags": []}, "a.b": "dot", "none": null, "x": 1e3, "long": 1e20});
         for (name, key) in [("id", "7"), ("user.name", "Ann"), ("a.b", "dot"), ("x", "1000")] {
-            assert_eq!(record(&object, "", false, &Key::Field(name.into())).unwrap().key, key);
+            assert_eq!(record(&object, "{}", false, &Key::Field(name.into())).unwrap().key, key);
         }
-        for name in ["none", "missing", "user.age", "user", "user.tags", "id.x"] {
+        for name in ["none", "missing", "user.age", "user", "user.tags", "id.x", "long"] {
             let reason = record(&object, "", false, &Key::Field(name.into())).unwrap_err();
             assert!(reason.contains(name), "{reason}");
-        }
-    }
-
-    #[test]
-    fn numbers_that_would_change_are_refused() {
-        let key = Key::Same(String::new());
-        let made = |text: &str, is_raw| record(&serde_json::from_str(text).unwrap(), text, is_raw, &key);
-        for number in ["9007199254740993", "123456789012345678901234567890"] {
-            let text = format!("{{\"a\":[{{\"id\":{number}}}]}}");
-            let reason = made(&text, false).unwrap_err();
-            assert!(reason.contains(number), "{reason}");
-            assert_eq!(made(&text, true).unwrap().payload, text);
-        }
-        for exact in ["{\"id\":1152921504606846976}", "{\"id\":-9223372036854775808}", "{\"id\":0.1}"] {
-            assert!(made(exact, false).is_ok(), "{exact}");
         }
     }
 }

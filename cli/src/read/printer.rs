@@ -391,7 +391,7 @@ mod tests {
     }
 
     fn print(json: &str, is_terminal: bool, output: &Output) -> String {
-        let payload = Record::hrecord_json(json).unwrap().payload;
+        let payload = Record::hrecord(&hstreamdb::HRecord::from_labelled_json(json).unwrap()).payload;
         let record = ReceivedRecord {
             id: RecordId::default(),
             key: "\u{9b}H".to_owned(),

@@ -4,6 +4,7 @@ use crate::parameters::Parameters;
 use crate::{
     error::{Error, ErrorKind, Result},
     field_path::FieldPath,
+    record::label_refusal,
 };
 use hstreamdb_proto::label::SqlValue;
 
@@ -18,7 +19,8 @@ pub type Converted = Result<SqlValue, (FieldPath, String)>;
 /// Creates the values for `$1` or `?`.
 ///
 /// # Errors
-/// `InvalidArgument`, with the name of the first parameter that was not converted, or is not a finite number.
+/// `InvalidArgument`, with the name of the first parameter that was not converted, is not a finite number,
+/// or is an object in the form of a type label.
 pub fn positional_parameters(values: impl IntoIterator<Item = Converted>) -> Result<Parameters> {
     let values = values.into_iter().zip(1_u64..).map(|(value, number)| checked(&number.to_string(), value));
     values.collect::<Result<Vec<_>>>().map(Parameters::positional)
@@ -83,9 +85,16 @@ fn check(value: &SqlValue) -> Result<(), (FieldPath, String)> {
         SqlValue::Array(items) => items.iter().enumerate().try_for_each(|(index, item)| {
             check(item).map_err(|(path, reason)| (path.in_item(index), reason))
         }),
-        SqlValue::Object(fields) => fields.iter().try_for_each(|(name, field)| {
-            check(field).map_err(|(path, reason)| (path.in_field(name), reason))
-        }),
+        SqlValue::Object(fields) => {
+            if matches!(&fields[..], [(name, _)] if name.starts_with('$'))
+                && let Some(reason) = label_refusal(&value.to_labelled().to_string())
+            {
+                return refuse(&reason);
+            }
+            fields.iter().try_for_each(|(name, field)| {
+                check(field).map_err(|(path, reason)| (path.in_field(name), reason))
+            })
+        }
         _ => Ok(()),
     }
 }
@@ -119,7 +128,7 @@ mod tests {
         assert!(error.message().starts_with("parameter $2[0].rate: SQL has no NaN"), "{error}");
         let error = named_parameters([("x".to_owned(), Ok(f64::NAN.into()))]).unwrap_err();
         assert!(error.message().starts_with("parameter $x: SQL has no NaN"), "{error}");
-        let label = positional_parameters([Ok(object("$date", "2026-01-02".into()))]).unwrap();
-        assert_eq!(label.json(), r#"[{"$date":"2026-01-02"}]"#);
+        let label = positional_parameters([Ok(object("$date", "2026-01-02".into()))]).unwrap_err();
+        assert!(label.message().starts_with("parameter $1: the object has the form of"), "{label}");
     }
 }

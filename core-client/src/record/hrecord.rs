@@ -3,14 +3,14 @@
 use super::structured::{self, Token};
 use crate::error::{Error, Result};
 use bytes::Bytes;
+use hstreamdb_proto::sql_value::struct_codec::{write_plain_record, write_record};
 use serde::{Serialize, de::DeserializeOwned};
 use std::{fmt, str::FromStr};
 
 /// A JSON object stored as a protobuf `Struct`, which every HStreamDB client can read.
 ///
-/// Numbers are stored as IEEE doubles. An integer that a double cannot represent exactly (most above 2^53) gets a
-/// type label from [`from_serialize`](Self::from_serialize), and is rejected in JSON text. The order of the fields is
-/// not preserved.
+/// Numbers are stored as IEEE doubles. An integer from 2^53 on gets a type label instead, and so does a number in JSON
+/// text that has more than 17 digits. The order of the fields is not preserved.
 ///
 /// ```
 /// # fn main() -> hstreamdb::Result<()> {
@@ -38,18 +38,27 @@ impl HRecord {
     /// Parses the text of a JSON object.
     ///
     /// # Errors
-    /// `InvalidArgument` if the text is not a JSON object, is nested deeper than 30 levels, or has an integer that a
-    /// double cannot represent exactly.
+    /// `InvalidArgument` if the text is not a JSON object, is nested deeper than 30 levels, has a number with more than
+    /// 38 digits, or has an object in the form of a type label. [`Record::raw`](crate::Record::raw) keeps any text.
     pub fn from_json(text: &str) -> Result<Self> {
-        structured::from_json(text).map(|payload| HRecord { payload })
+        structured::from_json(text, write_plain_record).map(|payload| HRecord { payload })
     }
 
-    /// Converts a value that serialises to a JSON object, such as a struct or a map with string keys. NaN and
-    /// infinities become null. An integer that a double cannot represent exactly gets a type label, which
-    /// [`deserialize`](Self::deserialize) reads back.
+    /// Like [`from_json`](Self::from_json), but a type label stands for its value, as in the text of
+    /// [`to_json`](Self::to_json).
     ///
     /// # Errors
-    /// `InvalidArgument` if the value is not a JSON object, or is nested deeper than 30 levels.
+    /// As [`from_json`](Self::from_json).
+    pub fn from_labelled_json(text: &str) -> Result<Self> {
+        structured::from_json(text, write_record).map(|payload| HRecord { payload })
+    }
+
+    /// Converts a value that serialises to a JSON object, such as a struct or a map with string keys.
+    /// [`deserialize`](Self::deserialize) reads it back.
+    ///
+    /// # Errors
+    /// `InvalidArgument` if the value is not a JSON object, is nested deeper than 30 levels, or has NaN, an infinity or
+    /// an object in the form of a type label.
     pub fn from_serialize<T: Serialize + ?Sized>(value: &T) -> Result<Self> {
         structured::from_serialize(value).map(|payload| HRecord { payload })
     }
@@ -166,16 +175,22 @@ mod tests {
     }
 
     #[test]
-    fn integers_come_back_with_all_digits_or_are_refused() {
-        let exact = r#"{"a":9007199254740992,"b":73314510714175488,"c":-9223372036854775808}"#;
-        assert_eq!(round_trip(exact), exact);
-        let refused = HRecord::from_json(r#"{"ids":[1,9007199254740993]}"#).unwrap_err();
-        assert_eq!(refused.kind(), ErrorKind::InvalidArgument);
-        assert!(refused.message().contains(r#"9007199254740993 in "ids""#), "{refused}");
-        assert!(refused.message().starts_with(r#"field "ids[1]": "#), "{refused}");
-        // As JavaScript writes 2^60.
-        let double = structured::from_json_of_doubles(r#"{"n":1152921504606847000}"#).unwrap();
-        assert_eq!(HRecord::decode(&double).unwrap().to_json(), r#"{"n":1152921504606846976}"#);
+    fn an_object_in_the_form_of_a_label_is_refused_unless_labels_are_asked_for() {
+        let text = r#"{"ids":[1,{"$numberLong":"9007199254740993"}]}"#;
+        let labelled = HRecord::from_labelled_json(text).unwrap();
+        assert_eq!(labelled, HRecord::from_json(r#"{"ids":[1,9007199254740993]}"#).unwrap());
+        assert_eq!(labelled.to_json(), text);
+        let json: serde_json::Value = serde_json::from_str(text).unwrap();
+        for refused in [HRecord::from_json(text), HRecord::from_serialize(&json)] {
+            let refused = refused.unwrap_err();
+            assert_eq!(refused.kind(), ErrorKind::InvalidArgument);
+            assert!(
+                ["\"ids", "$numberLong", "JSON text"].iter().all(|part| refused.message().contains(part))
+            );
+        }
+        for text in [r#"{"$date":"2026-01-31"}"#, r#"{"a":{"$time":"noon"}}"#] {
+            assert_eq!(round_trip(text), text);
+        }
     }
 
     #[test]
@@ -184,7 +199,7 @@ mod tests {
         let ids = BTreeMap::from([("ids".to_owned(), (1_u64 << 60, (1_i64 << 53) + 1, u64::MAX, u128::MAX))]);
         let hrecord = HRecord::from_serialize(&ids).unwrap();
         let expected = serde_json::json!({"ids": [
-            1_u64 << 60,
+            {"$numberLong": "1152921504606846976"},
             {"$numberLong": "9007199254740993"},
             {"$numberDecimal": u64::MAX.to_string()},
             {"$numberDecimal": u128::MAX.to_string()},
@@ -213,14 +228,8 @@ mod tests {
         assert_eq!(HRecord::from_serialize(&[1, 2]).unwrap_err().kind(), ErrorKind::InvalidArgument);
         let keys = std::collections::HashMap::from([((1, 2), 3)]);
         assert_eq!(HRecord::from_serialize(&keys).unwrap_err().kind(), ErrorKind::InvalidArgument);
-        assert_eq!(
-            HRecord::from_serialize(
-                &[("x", f64::NAN)].into_iter().collect::<std::collections::HashMap<_, _>>()
-            )
-            .unwrap()
-            .to_json(),
-            r#"{"x":null}"#
-        );
+        let not_finite = HRecord::from_serialize(&std::collections::HashMap::from([("x", f64::NAN)]));
+        assert!(not_finite.unwrap_err().message().starts_with(r#"field "x": NaN cannot be stored"#));
     }
 
     #[test]

@@ -27,10 +27,11 @@ pub use offset::Offset;
 pub(crate) use received::DecodeWatch;
 pub use received::{ReceivedBatch, ReceivedRecord};
 pub use row::{plain_payload, typed_payload};
-pub use structured::{StructDecoder, StructEncoder, Token, split_label};
+pub use structured::{StructDecoder, StructEncoder, Token, label_refusal, split_label};
 
 use crate::error::Result;
 use bytes::Bytes;
+use hstreamdb_proto::sql_value::struct_codec::{write_plain_record, write_record_of_doubles};
 use std::{
     collections::BTreeMap,
     time::{Duration, SystemTime},
@@ -98,19 +99,17 @@ impl Record {
 
     /// Creates a record from the text of a JSON object.
     ///
-    /// Its numbers are stored as IEEE doubles.
-    ///
     /// # Errors
     /// As [`HRecord::from_json`].
     pub fn hrecord_json(json: &str) -> Result<Self> {
-        structured::from_json(json).map(Record::structured)
+        structured::from_json(json, write_plain_record).map(Record::structured)
     }
 
     /// Like `hrecord_json`, for languages whose numbers are already doubles. They print integers above 2^53 with
-    /// inexact trailing digits, so rounding is accepted.
+    /// inexact trailing digits. The text can have type labels.
     #[doc(hidden)]
     pub fn hrecord_json_of_doubles(json: &str) -> Result<Self> {
-        structured::from_json_of_doubles(json).map(Record::structured)
+        structured::from_json(json, write_record_of_doubles).map(Record::structured)
     }
 
     /// Creates a record from an [`HRecord`], with no key.

@@ -47,12 +47,12 @@ fn codec(message: String) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Record;
+    use crate::{HRecord, Record};
 
     #[test]
     fn hrecords_and_json_text_give_the_same_row() {
         let text = r#"{"n":{"$numberLong":"7"},"price":{"$numberDecimal":"12.50"}}"#;
-        for record in [Record::hrecord_json(text).unwrap(), Record::raw(text)] {
+        for record in [Record::hrecord(&HRecord::from_labelled_json(text).unwrap()), Record::raw(text)] {
             let plain = plain_payload(record.kind, &record.payload).unwrap();
             assert_eq!(Json::Object(plain).to_string(), r#"{"n":7,"price":12.5}"#);
             let expected = [("n".into(), 7.into()), ("price".into(), SqlValue::Decimal("12.50".into()))];

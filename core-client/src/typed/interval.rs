@@ -19,11 +19,11 @@
 //! # Ok::<(), hstreamdb::CodecError>(())
 //! ```
 
-use crate::record::structured::duration_of;
+use crate::record::structured::{LABEL_TYPE, duration_of};
 use hstreamdb_proto::label::{Interval, name};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _, ser::Error as _};
 use serde_json::Value as Json;
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 /// Writes a duration as an interval.
 ///
@@ -35,7 +35,8 @@ pub fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S:
     let micros = micros.ok_or_else(|| {
         S::Error::custom("an interval holds up to 2^63 whole microseconds; round the duration")
     })?;
-    serializer.collect_map([(name::INTERVAL, Interval { micros, ..Interval::default() }.to_string())])
+    let text = Interval { micros, ..Interval::default() }.to_string();
+    serializer.serialize_newtype_struct(LABEL_TYPE, &BTreeMap::from([(name::INTERVAL, text)]))
 }
 
 /// Reads an interval, with or without its label, or an object with `secs` and `nanos`.

@@ -3,7 +3,6 @@
 mod codec;
 mod consumer;
 mod failing_field;
-mod guess_log;
 pub mod interval;
 mod one_way;
 mod parameters;

@@ -1,6 +1,6 @@
 //! Producers and consumers for types that have only one of serde's two traits.
 
-use super::{Codec, CodecError, TypedConsumerBuilder, TypedProducerBuilder, guess_log};
+use super::{Codec, CodecError, TypedConsumerBuilder, TypedProducerBuilder};
 use crate::{
     consumer::ConsumerBuilder,
     producer::ProducerBuilder,
@@ -62,9 +62,6 @@ impl<T: DeserializeOwned + 'static> Codec for Decoder<T> {
                 "a number may lose digits; derive Serialize too and use the codec Serde, which can check it"
                     .into(),
             );
-        }
-        if let Some(guess) = findings.guess {
-            guess_log::warn_once(guess);
         }
         Ok(value)
     }

@@ -5,13 +5,12 @@
 //! derived and well-known implementations only, treats all values of one shape alike, so each thread checks each of its
 //! shapes once.
 
-use super::{failing_field, guess_log};
+use super::failing_field;
 use crate::record::{
     PayloadKind,
     structured::{self, EXACT_DECIMAL, EXACT_SOME, EXACT_TYPE, Refused, Style, exceeds_decimal},
 };
 use bytes::Bytes;
-use hstreamdb_proto::label::SqlValue;
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value as Json;
 use std::{any::TypeId, cell::RefCell, collections::BTreeSet, mem::discriminant};
@@ -69,9 +68,6 @@ pub(super) fn decode<T: Serialize + DeserializeOwned>(
         && let Some(refused) = find_rounded(&json_of(kind, payload), &json_of(PayloadKind::HRecord, &decoded))
     {
         return Err(refused);
-    }
-    if let Some(guess) = findings.guess {
-        guess_log::warn_once(guess);
     }
     Ok(value)
 }
@@ -168,12 +164,6 @@ fn find_change(written: &Json, read: &Json) -> Option<Refused> {
     let changed = || Refused::new("the value would read back changed; check the field's serde attributes");
     match (written, read) {
         _ if written == read => None,
-        // The application has written a label itself, in a `serde_json::Value`. It stands for its value.
-        (Json::Object(label), _)
-            if !read.is_null() && !matches!(SqlValue::from_label(label), None | Some(SqlValue::Text(_))) =>
-        {
-            None
-        }
         (Json::Object(written), Json::Object(read)) if written.get(EXACT_TYPE) != read.get(EXACT_TYPE) => {
             Some(Refused::new(OTHER_VARIANT))
         }

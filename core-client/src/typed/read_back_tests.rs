@@ -1,14 +1,7 @@
 //! Tests that `Serde` reads back what it accepts, and converts other writers' values without loss.
 
 use super::{Codec, Serde, StrictSerde, interval};
-use crate::{
-    allocations,
-    parameters::Parameters,
-    record::{
-        PayloadKind, Record,
-        structured::{self, Guess},
-    },
-};
+use crate::{allocations, parameters::Parameters, record::Record};
 use chrono::{DateTime, NaiveDate, NaiveDateTime, TimeDelta, Utc};
 use hstreamdb_proto::label::SqlValue;
 use proptest::prelude::*;
@@ -74,7 +67,7 @@ fn converted<T: Model>(value: &T) -> Option<T> {
 }
 
 fn decode<T: Model>(record: &Json) -> Result<T, String> {
-    let record = Record::hrecord_json(&record.to_string()).unwrap();
+    let record = Record::hrecord(&crate::HRecord::from_labelled_json(&record.to_string()).unwrap());
     Serde::new().decode(&record.into()).map_err(|error| error.to_string())
 }
 
@@ -264,17 +257,16 @@ fn sets_and_json_values_are_compared_by_content() {
     append(&Field { v: (0..50).map(|n| vec![n, n + 1]).collect::<HashSet<_>>() }).unwrap();
     append(&Tagged::Paid { v: (0..50).map(|n| (n.to_string(), n)).collect::<HashMap<_, _>>() }).unwrap();
     let codec = Serde::<Json>::new();
-    let written = json!({"whole": [2.0, 1e18, 1e300], "on": {"$date": "2026-01-31"}});
-    let expected = json!({"whole": [2, 1_000_000_000_000_000_000_u64, 1e300], "on": "2026-01-31"});
+    let written = json!({"whole": [2.0, 1e18, 1e300], "on": {"$date": "soon"}});
+    let expected = json!({"whole": [2, 1_000_000_000_000_000_000_u64, 1e300], "on": {"$date": "soon"}});
     assert_eq!(codec.decode(&codec.encode(&written).unwrap().into()).unwrap(), expected);
-    for lookalike in [json!({"$date": "soon"}), json!({"$numberDouble": "NaN"})] {
-        assert_refused(json!({"v": lookalike}), r#"field "v": the value would read back changed"#);
+    for lookalike in [json!({"$date": "2026-01-31"}), json!({"$numberDouble": "NaN"})] {
+        assert_refused(json!({"v": lookalike}), r#"field "v": the object has the form of the type label"#);
     }
     let lookalike = BTreeMap::from([("$date".to_owned(), "2026-01-31".to_owned())]);
-    append(&Field { v: lookalike.clone() }).unwrap();
     assert_refused(
         Field { v: Tagged::Paid { v: lookalike } },
-        r#"field "v.v": the value would not read back"#,
+        r#"field "v.v": the object has the form of the type label"#,
     );
 }
 
@@ -451,36 +443,8 @@ proptest! {
         append_everywhere(&nested, nested != Some(None));
         append_everywhere(&BTreeMap::from([(time.date_naive(), 1)]), true);
         append_everywhere(&BTreeMap::from([(unsigned, true)]), true);
-        append_everywhere(&map, true);
+        let is_label = SqlValue::from_label(json!(map).as_object().unwrap()).is_some();
+        append_everywhere(&map, !is_label);
         append_everywhere(&variant, false);
-    }
-}
-
-#[test]
-fn only_untagged_objects_and_names_of_other_classes_are_guesses() {
-    fn guess<T: Model>(record: &Json) -> Option<Guess> {
-        structured::decode_labelled::<T>(PayloadKind::Raw, record.to_string().as_bytes(), false)
-            .unwrap()
-            .1
-            .guess
-    }
-    let nested = json!({"id": 1, "type": "Paid", "v": {"id": 1, "type": "Other"}});
-    assert_eq!(guess::<Created>(&nested), Some(Guess::OtherClass("Created")));
-    assert!(matches!(guess::<Untagged>(&nested), Some(Guess::FirstVariant(_))));
-    assert!(matches!(
-        guess::<Field<Vec<Untagged>>>(&json!({"v": [1, {"id": 1}]})),
-        Some(Guess::FirstVariant(_))
-    ));
-    for certain in [
-        guess::<Tagged<Created>>(&nested),
-        guess::<Within<Field<Created>>>(&nested),
-        guess::<Json>(&nested),
-        guess::<Adjacent<Created>>(&json!({"data": {"id": 1}, "kind": "One"})),
-        guess::<Field<Created>>(&json!({"v": nested})),
-        guess::<Field<Untagged>>(&json!({"v": {"$numberLong": "1"}})),
-        guess::<Created>(&json!({"id": 1, "type": "Created"})),
-        guess::<Created>(&json!({"id": 1, "type": "card"})),
-    ] {
-        assert_eq!(certain, None);
     }
 }

@@ -36,9 +36,15 @@ fn stored<T: Serialize + DeserializeOwned + PartialEq + Debug + 'static>(v: T) -
 #[track_caller]
 fn read<T: Serialize + DeserializeOwned + PartialEq + Debug + 'static>(v: Json) -> Result<T, String> {
     let text = serde_json::to_string(&One { v }).unwrap();
-    let [structured, raw] = [Record::hrecord_json(&text).unwrap(), Record::raw(text)].map(|record| {
-        Serde::<One<T>>::new().decode(&record.into()).map(|one| one.v).map_err(|error| error.to_string())
-    });
+    let [structured, raw] =
+        [Record::hrecord(&crate::HRecord::from_labelled_json(&text).unwrap()), Record::raw(text)].map(
+            |record| {
+                Serde::<One<T>>::new()
+                    .decode(&record.into())
+                    .map(|one| one.v)
+                    .map_err(|error| error.to_string())
+            },
+        );
     assert_eq!(structured, raw);
     structured
 }

@@ -14,7 +14,7 @@ const SQL: &str = "SELECT n FROM s EMIT CHANGES;";
 /// Appends a result to the only query.
 async fn result(published: &Published, client: &Client, json: &str) {
     let stream = published.state().queries.values().next().unwrap().result_name.clone();
-    let row = HRecord::from_json(json).unwrap();
+    let row = HRecord::from_labelled_json(json).unwrap();
     soon(client.append(&stream, Record::hrecord(&row))).await.unwrap();
 }
 

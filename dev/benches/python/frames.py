@@ -36,11 +36,9 @@ def frame_of(groups: Iterator[List[Any]]) -> pl.DataFrame:
 
 
 def measure(client: Any, frame: pl.DataFrame, dumps: Any, loads: Any) -> Dict[str, Clock]:
-    table = frame.to_arrow()
     appends: Dict[str, Callable[[Any], Any]] = {
         "append_table": lambda producer: producer.append_table(frame, key="user"),
         "append_rows": lambda producer: append_rows(producer, frame),
-        "append_arrow_module": lambda producer: hstreamdb.arrow.append(producer, table, key="user"),
         "json_append_rows": lambda producer: append_rows(producer, frame, dumps),
     }
     streams = {work: "bench_" + uuid.uuid4().hex for work in appends}
@@ -56,7 +54,7 @@ def measure(client: Any, frame: pl.DataFrame, dumps: Any, loads: Any) -> Dict[st
         "read_pyarrow": lambda: pa.table(reader()),
         "read_duckdb": lambda: duckdb.from_arrow(reader()).pl(),
         "read_rows": lambda: frame_of(batch.values() for batch in reader("append_rows")),
-        "read_arrow_module": lambda: hstreamdb.arrow.rows_from_batches(reader("append_arrow_module")),
+        "read_arrow_module": lambda: hstreamdb.arrow.rows_from_batches(reader()),
         "json_read_polars": lambda: pl.DataFrame(reader("json_append_rows")),
         "json_read_rows": lambda: frame_of(list(map(loads, batch.payloads)) for batch in reader("json_append_rows")),
         "select_polars": lambda: pl.DataFrame(select()),

@@ -12,7 +12,8 @@ const TERMS: &str =
     r#""placed_at":{"$timestamp":"2026-01-31T13:00:00.123456Z"},"price":{"$numberDecimal":"12.50"}"#;
 
 fn order(quantity: i64) -> Record {
-    Record::hrecord_json(&format!(r#"{{"id":{ID},"customer":"ada",{TERMS},"quantity":{quantity}}}"#)).unwrap()
+    let fields = format!(r#"{{"id":{ID},"customer":"ada",{TERMS},"quantity":{quantity}}}"#);
+    Record::hrecord(&hstreamdb::HRecord::from_labelled_json(&fields).unwrap())
 }
 
 /// Waits until a stream has `count` records, and returns them.

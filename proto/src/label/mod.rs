@@ -11,7 +11,7 @@
 //! | `$date`, `$time`, `$timestamp`, `$interval` | ISO 8601 string | the variant of that name |
 //! | `$binary` | Base64 string | [`SqlValue::Bytes`] |
 //!
-//! An object that only resembles a label, such as `{"$numberLong": 7}`, stays an object.
+//! An object that only resembles a label, such as `{"$numberLong": 7}` or `{"$time": "noon"}`, stays an object.
 //! `tests/conformance/vectors/labels.json` has the cases that every reader is tested with.
 
 mod encoded;
@@ -22,6 +22,7 @@ mod parsed;
 mod plain;
 #[cfg(test)]
 mod tests;
+pub(crate) mod time_text;
 mod value;
 
 pub use chrono;

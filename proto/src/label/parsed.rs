@@ -2,6 +2,9 @@
 
 use super::encoded::{Fields, Node};
 use super::name::{BASE64, BINARY, DATE, DECIMAL, FLOAT, INTEGER, INTERVAL, SUBTYPE, TIME, TIMESTAMP};
+use super::{Interval, time_text};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use chrono::NaiveDate;
 use serde_json::{Map, Value as Json};
 
 /// The largest integer that writers store without a label. Above it, JavaScript cannot tell an integer from its
@@ -11,7 +14,7 @@ pub const MAX_PLAIN_INTEGER: u64 = (1 << 53) - 1;
 /// A double represents every integer up to this value exactly.
 const MAX_EXACT: f64 = 9_007_199_254_740_992.0;
 
-/// A labelled value. Only numbers are parsed, because plain JSON keeps the text of the other types.
+/// A labelled value. The types other than numbers keep their text, as plain JSON does.
 ///
 /// Internal to this repository's crates: it can change in any release.
 #[derive(Debug, Clone, Copy)]
@@ -23,15 +26,15 @@ pub enum Label<'a> {
     Float(f64, &'a str),
     /// Digits with an optional minus sign and fraction.
     Decimal(&'a str),
-    /// The unchecked text of a date.
+    /// The text of a date.
     Date(&'a str),
-    /// The unchecked text of a time of day.
+    /// The text of a time of day.
     Time(&'a str),
-    /// The unchecked text of a timestamp.
+    /// The text of a timestamp.
     Timestamp(&'a str),
-    /// The unchecked text of an interval.
+    /// The text of an interval.
     Interval(&'a str),
-    /// Unchecked Base64.
+    /// Base64.
     Binary(&'a str),
 }
 
@@ -41,10 +44,15 @@ impl<'a> Label<'a> {
         match name.as_str() {
             BINARY => {
                 let fields = value.as_object()?.iter().map(|(name, value)| Some((name, value.as_str()?)));
-                Label::binary_content(fields).map(Label::Binary)
+                Label::of_base64(Label::binary_content(fields)?)
             }
             name => Label::of_text(name, value.as_str()?),
         }
+    }
+
+    /// Recognises an encoded `Struct`.
+    pub(crate) fn of_struct(encoded: &'a [u8]) -> Option<Self> {
+        Label::of_encoded(Fields::of(encoded))
     }
 
     pub(super) fn of_encoded(mut fields: Fields<'a>) -> Option<Self> {
@@ -56,7 +64,7 @@ impl<'a> Label<'a> {
                     Ok((name, Node::Text(text))) => Some((name, text)),
                     _ => None,
                 });
-                Label::binary_content(fields).map(Label::Binary)
+                Label::of_base64(Label::binary_content(fields)?)
             }
             (name, Node::Text(text)) => Label::of_text(name, text),
             _ => None,
@@ -70,12 +78,17 @@ impl<'a> Label<'a> {
             INTEGER => text.parse().ok().map(Label::Integer),
             FLOAT => text.parse().ok().map(|number| Label::Float(number, text)),
             DECIMAL => is_decimal(text).then_some(Label::Decimal(text)),
-            DATE => Some(Label::Date(text)),
-            TIME => Some(Label::Time(text)),
-            TIMESTAMP => Some(Label::Timestamp(text)),
-            INTERVAL => Some(Label::Interval(text)),
+            DATE => text.parse::<NaiveDate>().is_ok().then_some(Label::Date(text)),
+            TIME => time_text::time(text).map(|_| Label::Time(text)),
+            TIMESTAMP => time_text::timestamp(text).map(|_| Label::Timestamp(text)),
+            INTERVAL => text.parse::<Interval>().is_ok().then_some(Label::Interval(text)),
             _ => None,
         }
+    }
+
+    /// Recognises the [content](Label::binary_content) of a `$binary` label.
+    pub fn of_base64(text: &'a str) -> Option<Self> {
+        BASE64_STANDARD.decode(text).is_ok().then_some(Label::Binary(text))
     }
 
     /// Returns the Base64 text in the value of a `$binary` label. `fields` yields the name and the text of each field,

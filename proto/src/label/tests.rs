@@ -1,11 +1,11 @@
 use super::*;
-use crate::structure;
+use crate::sql_value::struct_codec::struct_of;
 use prost::Message as _;
 use prost_types::{ListValue, Struct, Value, value::Kind};
 use serde_json::Value as Json;
 
 fn encoded(json: &str) -> Vec<u8> {
-    structure::parse(json).unwrap().encode_to_vec()
+    struct_of(json).unwrap().encode_to_vec()
 }
 
 fn with_field(kind: Kind) -> Struct {
@@ -30,7 +30,7 @@ fn every_conversion_gives_the_same_plain_value() {
         (r#"{"$date":"2024-02-29"}"#, r#""2024-02-29""#, "DATE"),
         (r#"{"$time":"10:00:01.500"}"#, r#""10:00:01.500""#, "TIME"),
         (r#"{"$timestamp":"2026-01-01T00:00:00Z"}"#, r#""2026-01-01T00:00:00Z""#, "TIMESTAMP"),
-        (r#"{"$timestamp":"soon"}"#, r#""soon""#, "STRING"),
+        (r#"{"$timestamp":"soon"}"#, r#"{"$timestamp":"soon"}"#, "OBJECT"),
         (r#"{"$interval":"P1DT2H"}"#, r#""P1DT2H""#, "INTERVAL"),
         (r#"[{"deep":{"$numberLong":"1"}},null,true]"#, r#"[{"deep":1},null,true]"#, "ARRAY"),
         (r#"{"$numberLong":5}"#, r#"{"$numberLong":5}"#, "OBJECT"),
@@ -44,10 +44,7 @@ fn every_conversion_gives_the_same_plain_value() {
         assert_eq!(plain(json.clone()).to_string(), expected_row);
         assert_eq!(Json::Object(json_row(&bytes).unwrap()).to_string(), expected_row);
         assert_eq!(serde_json::to_string(&PlainRow(&bytes)).unwrap(), expected_row);
-        assert_eq!(
-            serde_json::to_string(&PlainStruct(&structure::parse(&row).unwrap())).unwrap(),
-            expected_row
-        );
+        assert_eq!(serde_json::to_string(&PlainStruct(&struct_of(&row).unwrap())).unwrap(), expected_row);
         let (_, typed) = typed_row(&bytes).unwrap().remove(0);
         let relabelled = SqlValue::from_json(&typed.to_labelled());
         for value in [typed, SqlValue::from_json(&json["a"]), relabelled] {

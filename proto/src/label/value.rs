@@ -26,7 +26,7 @@ pub enum SqlValue {
     Float(f64),
     /// An exact `DECIMAL`, as digits without an exponent, such as `-12.50`.
     Decimal(String),
-    /// A `STRING`. Also the text of a label that is not valid for its type.
+    /// A `STRING`. Also the text of a timestamp in a notation that only SQL reads.
     Text(String),
     /// A `DATE`.
     Date(NaiveDate),

@@ -1,31 +1,6 @@
 //! Detects integers that a double cannot represent, and normalises numbers that are used as keys.
 
 use std::borrow::Cow;
-use std::fmt;
-
-/// A JSON number that a double cannot represent exactly.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rounded {
-    /// The field that contains the number, directly or in a list. Empty if there is none.
-    pub member: String,
-    /// The number as it was written.
-    pub number: String,
-}
-
-/// Formats as `the number 9007199254740993 in "id"`.
-impl fmt::Display for Rounded {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the number {}", shortened(&self.number))?;
-        if self.member.is_empty() { Ok(()) } else { write!(f, " in {}", super::quoted(&self.member)) }
-    }
-}
-
-fn shortened(number: &str) -> Cow<'_, str> {
-    match number.get(..40) {
-        Some(start) if number.len() > 40 => format!("{start}… ({} digits)", number.len()).into(),
-        _ => number.into(),
-    }
-}
 
 /// A double represents every integer with this many digits exactly.
 const EXACT_DIGITS: usize = 15;
@@ -34,56 +9,6 @@ const EXACT_DIGITS: usize = 15;
 pub fn is_exact(number: &str) -> bool {
     number.len() <= EXACT_DIGITS
         || number.parse().is_ok_and(|double: f64| format!("{double:.0}") == number || double == 0.0)
-}
-
-/// Returns the first integer in a JSON text that a double cannot represent exactly.
-pub fn rounded(json: &str) -> Option<Rounded> {
-    // Fast path: most records have no number that long.
-    if !has_long_number(json.as_bytes()) {
-        return None;
-    }
-    let mut member = "";
-    let mut rest = json;
-    while let Some(at) = rest.find(|c: char| c == '"' || c == '-' || c.is_ascii_digit()) {
-        rest = rest.get(at..)?;
-        if let Some(text) = rest.strip_prefix('"') {
-            let behind = end_of_string(text)?;
-            if behind.trim_start().starts_with(':') {
-                member = text.get(..text.len() - behind.len() - 1).unwrap_or_default();
-            }
-            rest = behind;
-            continue;
-        }
-        let end =
-            rest.find(|c: char| !matches!(c, '0'..='9' | '-' | '+' | '.' | 'e' | 'E')).unwrap_or(rest.len());
-        let number;
-        (number, rest) = rest.split_at_checked(end)?;
-        if !number.contains(['.', 'e', 'E']) && !is_exact(number) {
-            let member = serde_json::from_str(&format!("\"{member}\"")).unwrap_or_else(|_| member.to_owned());
-            return Some(Rounded { member, number: number.to_owned() });
-        }
-    }
-    None
-}
-
-fn has_long_number(json: &[u8]) -> bool {
-    let mut digits = 0;
-    json.iter().any(|byte| {
-        digits = if byte.is_ascii_digit() { digits + 1 } else { 0 };
-        digits > EXACT_DIGITS
-    })
-}
-
-fn end_of_string(text: &str) -> Option<&str> {
-    let mut bytes = text.bytes().enumerate();
-    while let Some((at, byte)) = bytes.next() {
-        match byte {
-            b'\\' => drop(bytes.next()),
-            b'"' => return text.get(at + 1..),
-            _ => {}
-        }
-    }
-    None
 }
 
 /// Returns the canonical key for a JSON number, so that equal values have equal keys. `7.0` and `7e0` become `7`.
@@ -168,33 +93,5 @@ mod tests {
         ] {
             assert_eq!(key_of_cell(cell), expected, "{cell:?}");
         }
-    }
-
-    #[test]
-    fn numbers_that_would_change_are_found_with_their_member() {
-        for (json, member, number) in [
-            (r#"{"id":9007199254740993}"#, "id", "9007199254740993"),
-            (r#"{"a":[1,{"\u00fc\"" : -9007199254740993}]}"#, "ü\"", "-9007199254740993"),
-            (
-                r#"{"a":"x","ids":["1",123456789012345678901234567890]}"#,
-                "ids",
-                "123456789012345678901234567890",
-            ),
-            ("9007199254740993", "", "9007199254740993"),
-        ] {
-            let expected = Rounded { member: member.to_owned(), number: number.to_owned() };
-            assert_eq!(rounded(json), Some(expected), "{json}");
-        }
-        for json in [
-            r#"{"id":9007199254740992,"b":"9007199254740993\\","c":0.1234567890123456789}"#,
-            r#"{"id":1152921504606846976,"b":1e300,"c":-0,"d":0000000000000000000}"#,
-            r#"{"9007199254740993":1}"#,
-            "{",
-            "\"9007199254740993",
-        ] {
-            assert_eq!(rounded(json), None, "{json}");
-        }
-        let long = Rounded { member: "id".into(), number: "9".repeat(900_000) };
-        assert!(long.to_string().len() < 100, "{long}");
     }
 }

@@ -12,6 +12,7 @@ pub mod decimal;
 pub mod declared;
 pub mod interval;
 pub mod json;
+mod millis;
 pub mod number;
 pub mod pg_datetime;
 pub mod pg_input;
@@ -19,14 +20,14 @@ pub mod pg_type;
 pub mod struct_codec;
 #[cfg(test)]
 mod tests;
-mod time_text;
 mod types;
 
+pub use crate::label::time_text::midnight;
 pub use json::quoted;
-pub use time_text::{checked_millis, from_millis, midnight, plausible_millis};
+pub use millis::{checked_millis, from_millis, plausible_millis};
 pub use types::{Type, Types};
 
-use crate::label::{Label, name};
+use crate::label::{Label, name, time_text};
 use crate::sql_error::{Fault, SqlState};
 use base64::{Engine as _, prelude::BASE64_STANDARD};
 use chrono::{DateTime, NaiveDate, NaiveTime, SecondsFormat, Utc};

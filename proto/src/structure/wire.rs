@@ -194,7 +194,7 @@ mod tests {
     #[test]
     fn tags_are_those_of_the_generated_encoder() {
         let json = r#"{"a": null, "b": 1, "c": "", "d": true, "e": {}, "f": []}"#;
-        let encoded = crate::structure::parse(json).unwrap().encode_to_vec();
+        let encoded = crate::sql_value::struct_codec::struct_of(json).unwrap().encode_to_vec();
         let tags: Vec<u8> = entries(&encoded).map(|entry| entry.unwrap().1[0]).collect();
         assert_eq!(tags, [tag::NULL, tag::NUMBER, tag::TEXT, tag::BOOL, tag::OBJECT, tag::LIST]);
     }

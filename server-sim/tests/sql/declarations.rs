@@ -36,7 +36,8 @@ async fn shown(client: &Client, resource: &str) -> String {
 async fn append(client: &Client, stream: &str, records: &[Value]) {
     let producer = client.producer(stream).on_misfit(OnMisfit::Ignore).build().await.unwrap();
     for record in records {
-        producer.append(Record::hrecord_json(&record.to_string()).unwrap()).await.unwrap().await.unwrap();
+        let fields = hstreamdb::HRecord::from_labelled_json(&record.to_string()).unwrap();
+        producer.append(Record::hrecord(&fields)).await.unwrap().await.unwrap();
     }
 }
 

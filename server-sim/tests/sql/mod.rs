@@ -111,7 +111,9 @@ async fn results_and_views_are_exact_across_repeated_server_kills() {
                 for _ in 0..50 {
                     number += 1;
                     let row = json!({"n": number, "line": format!("U{}", number % 7)});
-                    batch.push_record(&Record::hrecord_json(&row.to_string()).unwrap());
+                    batch.push_record(&Record::hrecord(
+                        &hstreamdb::HRecord::from_labelled_json(&row.to_string()).unwrap(),
+                    ));
                 }
                 producer.append_many(batch).await.unwrap().await.into_result().unwrap();
             }

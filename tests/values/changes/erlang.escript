@@ -9,15 +9,14 @@ main(Readings) ->
     {ok, Client} = hstreamdb:connect(os:getenv("HSTREAM_URL")),
     [write(Client, Stream, Values) || Readings =:= [], {Stream, Values} <- values()],
     [read(Client, Reading) || Reading <- Readings],
-    ok = hstreamdb:close(Client),
-    logger_std_h:filesync(default).
+    ok = hstreamdb:close(Client).
 
 %% The schema of a model, and the fields of its summary.
 model("old_order") -> {#{id => integer, fax => ?OPTIONAL}, [id, fax]};
 model("new_order") -> {#{id => integer, currency => {default, string, <<"EUR">>}, note => ?OPTIONAL}, [id, currency, note]};
 model("dollar_order") -> {#{currency => {default, string, <<"USD">>}}, [currency]};
 model("regional_order") -> {#{region => string}, [region]};
-model("old_price") -> {{lenient, #{amount => float, at => string}}, [amount]};
+model("old_price") -> {#{amount => float, at => string}, [amount]};
 model("new_price") -> {#{amount => decimal, at => timestamp}, [amount, at]};
 model("created") -> {#{id => integer}, [id]};
 model("old_event") -> {{union, [event('Created'), event('Cancelled')]}, [type, id]};

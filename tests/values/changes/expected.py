@@ -18,8 +18,8 @@ Every language declares these models. A stream has the name of the model that wr
 
 from __future__ import annotations
 
-#: For `STREAM:MODEL`, the summaries of one writer's records. These readings log nothing.
-CERTAIN = {
+#: For `STREAM:MODEL`, the summaries of one writer's records.
+READINGS = {
     "old_order:new_order": ["1 EUR -"],
     "new_order:old_order": ["2 -"],
     "new_order:new_order": ["2 EUR -"],
@@ -33,9 +33,6 @@ CERTAIN = {
     "new_event:new_event": ["Created 1", "Refunded 3"],
     "new_event:old_event": ["Created 1", "invalid"],
     "created:created": ["1"],
-}
-#: Each of these readings logs one warning.
-GUESSED = {
     "old_event:created": ["1", "2"],
     "created:untagged_event": ["1"],
     "new_payment:old_payment": ["1"],
@@ -47,4 +44,4 @@ def summaries(reading: str, writer: str, reader: str) -> list[str]:
     is_lenient = reader.startswith("pydantic") or (reader in ("node", "erlang", "rust") and "JSON" not in writer)
     if reading == "new_price:old_price" and not is_lenient:
         return ["invalid"]
-    return {**CERTAIN, **GUESSED}[reading]
+    return READINGS[reading]

@@ -1,6 +1,6 @@
 // Writes and reads with old and new schemas of zod. `expected.py` describes them.
 import { createRequire } from 'node:module'
-import { CodecError, connect, Decimal, lenientCodec, storeDefaults } from '../../../bindings-node/dist/index.js'
+import { CodecError, connect, Decimal } from '../../../bindings-node/dist/index.js'
 
 const { z } = createRequire(new URL('../../../bindings-node/', import.meta.url))('zod')
 
@@ -13,7 +13,7 @@ const events = (...members) => [z.discriminatedUnion('type', members), (value) =
 const models = {
   old_order: [z.object({ id, fax: optional }), (order) => `${order.id} ${order.fax ?? '-'}`],
   new_order: [
-    storeDefaults(z.object({ id, currency: text.default('EUR'), note: optional })),
+    z.object({ id, currency: text.default('EUR'), note: optional }),
     (order) => `${order.id} ${order.currency} ${order.note ?? '-'}`,
   ],
   dollar_order: [z.object({ currency: text.default('USD') }), (order) => order.currency],
@@ -47,7 +47,7 @@ const values = [
 async function read(client, reading) {
   const [stream, model] = reading.split(':')
   const [codec, summary = (value) => value.id] = models[model]
-  for await (const batch of await client.streamReader(stream, { until: 'latest', codec: lenientCodec(codec) })) {
+  for await (const batch of await client.streamReader(stream, { until: 'latest', codec })) {
     for (const record of batch) {
       try {
         console.log(`${reading} ${summary(record.value)}`)

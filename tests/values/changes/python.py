@@ -41,7 +41,7 @@ SUMMARIES: dict[str, Callable[[Any], str]] = {
 
 
 class Program:
-    """Declares new classes, so that their warnings are logged again."""
+    """Declares the models with one library."""
 
     def __init__(self, library: str, client: hstreamdb.sync.SyncClient) -> None:
         self.client, self.is_json = client, library.endswith("JSON")

@@ -210,15 +210,3 @@ pub(super) fn after_value<'a>(mut tokens: &'a [Token<'a>]) -> &'a [Token<'a>] {
     }
     tokens
 }
-
-/// Returns a field of an object, if it is a string.
-pub(super) fn text_field<'a>(object: &'a [Token<'a>], wanted: &str) -> Option<&'a str> {
-    let mut fields = object.get(1..)?;
-    loop {
-        match fields {
-            [Token::Name(name), Token::Text(text), ..] if *name == wanted => return Some(text),
-            [Token::Name(_), rest @ ..] => fields = after_value(rest),
-            _ => return None,
-        }
-    }
-}

@@ -1,8 +1,7 @@
 //! Deserialises the application's types from the tokens of a payload.
 
-use super::decoder::{Token, after_value, text_field};
+use super::decoder::{Token, after_value};
 use super::findings::Findings;
-use super::guess::GuessWatch;
 use super::labels::split_label;
 use super::lenient::{date_of, duration_of, exceeds_decimal};
 use super::refused::Refused;
@@ -31,7 +30,6 @@ pub(super) fn deserialize_labelled<T: DeserializeOwned>(
     let mut values = Values::<true>::new(tokens, examines_types);
     values.note_next::<T>();
     let value = T::deserialize(&mut values)?;
-    values.findings.guess = values.watch.finish(tokens.len(), |name| text_field(tokens, name));
     Ok((value, values.findings))
 }
 
@@ -40,18 +38,12 @@ struct Values<'a, const LABELS: bool> {
     /// A type may ignore an error, after which the position in `tokens` is wrong.
     has_failed: bool,
     findings: Findings,
-    watch: GuessWatch,
 }
 
 impl<'a, const LABELS: bool> Values<'a, LABELS> {
     #[inline]
     fn new(tokens: &'a [Token<'a>], examines_types: bool) -> Self {
-        Values {
-            tokens,
-            has_failed: false,
-            findings: Findings::new(examines_types),
-            watch: GuessWatch::default(),
-        }
+        Values { tokens, has_failed: false, findings: Findings::new(examines_types) }
     }
 
     #[inline]
@@ -164,7 +156,6 @@ impl<'a, const LABELS: bool> Values<'a, LABELS> {
     fn note_next<T>(&mut self) {
         if LABELS {
             self.findings.expect(type_name::<T>());
-            self.watch.reading = type_name::<T>();
         }
     }
 
@@ -222,8 +213,6 @@ fn visit_label<'de, V: Visitor<'de>>(label: Label<'_>, wanted: Wanted, visitor: 
             (Ok(bytes), _) => {
                 de::Deserializer::deserialize_any(SeqDeserializer::new(bytes.into_iter()), visitor)
             }
-            // As in a typed row, a label that is not valid for its type is a string.
-            (Err(_), Wanted::Any) => visitor.visit_str(text),
             (Err(error), _) => Err(Refused::new(error)),
         },
         (other, _) => visitor.visit_str(other.text().unwrap_or_default()),
@@ -274,9 +263,6 @@ impl<'de, const LABELS: bool> de::Deserializer<'de> for &mut Values<'_, LABELS> 
 
     #[inline]
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
-        if LABELS {
-            self.watch.note_any(type_name::<V::Value>(), self.tokens);
-        }
         self.value(Wanted::Any, visitor)
     }
 
@@ -288,13 +274,12 @@ impl<'de, const LABELS: bool> de::Deserializer<'de> for &mut Values<'_, LABELS> 
     #[inline]
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        name: &'static str,
+        _: &'static str,
         fields: &'static [&'static str],
         visitor: V,
     ) -> Read<V::Value> {
         self.note::<V>();
         self.note_fields::<V::Value>(fields);
-        self.watch.first_struct.get_or_insert((self.tokens.len(), name, fields));
         if LABELS
             && type_name::<V::Value>() == type_name::<Duration>()
             && let Some(parts) = self.take_duration()
@@ -318,7 +303,6 @@ impl<'de, const LABELS: bool> de::Deserializer<'de> for &mut Values<'_, LABELS> 
     fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Read<V::Value> {
         // The type reads a default instead of this field, which only some values equal.
         self.findings.is_rigid = false;
-        self.watch.has_unknown_field = true;
         self.plain(visitor)
     }
 

@@ -1,5 +1,6 @@
 //! Writes a `Struct` with the same bytes as `prost`: fields sorted by name, and empty names omitted.
 
+use super::labels::encoded_label_refusal;
 use hstreamdb_proto::structure::MAX_DEPTH;
 use hstreamdb_proto::structure::wire::tag::{
     BOOL, ENTRY_VALUE, FIRST_FIELD, LIST, NULL, NUMBER, OBJECT, TEXT,
@@ -137,6 +138,23 @@ impl StructEncoder {
             self.end_message(container.content);
             self.end_value(container.value);
         }
+    }
+
+    /// Like [`end`](Self::end), for an object of the application.
+    ///
+    /// # Errors
+    /// The reason to refuse it, if it would be read as a type label. A whole record never is.
+    #[inline]
+    pub fn end_plain(&mut self) -> Result<(), String> {
+        if let [_, .., object] = &self.open[..]
+            && let Some(first) = self.fields.get(object.first_field)
+            && first.prefix.to_be_bytes()[0] == b'$'
+            && let Some(reason) = encoded_label_refusal(&self.bytes[object.content..])
+        {
+            return Err(reason);
+        }
+        self.end();
+        Ok(())
     }
 
     /// Returns the payload after the outermost object has ended.

@@ -2,8 +2,6 @@
 //!
 //! Serde does not describe types, so this goes by their names. A name that is not recognised only costs time.
 
-use super::guess::Guess;
-
 /// The crates whose types read back whatever they write.
 const KNOWN_CRATES: [&str; 7] =
     ["core::", "alloc::", "std::", "bytes::", "chrono::", "rust_decimal::", "uuid::"];
@@ -21,8 +19,6 @@ pub(crate) struct Findings {
     pub is_rigid: bool,
     /// Whether a decimal that `rust_decimal` would round went to a type that did not say what it expects.
     pub has_long_decimal: bool,
-    /// Set if the record may have been written as another type.
-    pub guess: Option<Guess>,
     /// The type that is about to be read, if it is known.
     expected: &'static str,
     /// The structs and enums so far, with the names of their fields in the order of declaration.
@@ -31,13 +27,7 @@ pub(crate) struct Findings {
 
 impl Findings {
     pub(super) fn new(examines_types: bool) -> Self {
-        Findings {
-            is_rigid: examines_types,
-            has_long_decimal: false,
-            guess: None,
-            expected: "",
-            declared: Vec::new(),
-        }
+        Findings { is_rigid: examines_types, has_long_decimal: false, expected: "", declared: Vec::new() }
     }
 
     /// Records the type of the next value.

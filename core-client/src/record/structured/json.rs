@@ -1,109 +1,71 @@
 //! Converts between JSON text and a `Struct`.
 
-use super::{decoder::Token, encoder::StructEncoder, tree};
+use super::{MAX_REUSED_BYTES, decoder::Token, with_decoder};
+use super::{encoder::StructEncoder, labels::KEEP_OBJECT, refused::Refused, tree};
 use crate::error::Result;
+use hstreamdb_proto::sql_value::struct_codec::Refused as NotConverted;
 use serde::{
     Serialize, Serializer,
-    de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor},
     ser::{self, SerializeMap, SerializeSeq},
 };
-use std::{cell::Cell, fmt};
+use std::cell::Cell;
 
-/// Every integer up to this magnitude is a double.
-const MAX_EXACT: f64 = 9_007_199_254_740_991.0;
-
-/// Encodes the text of a JSON object. Returns `None` if it is invalid, or has a number that may have been rounded.
-pub(super) fn transcode(text: &str, encoder: &mut StructEncoder) -> Option<()> {
-    let mut parser = serde_json::Deserializer::from_str(text);
-    de::Deserializer::deserialize_map(&mut parser, Value(encoder)).ok()?;
-    parser.end().ok()
+thread_local! {
+    static UNSORTED: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-fn unusual<E: de::Error>() -> E {
-    E::custom("the value needs the general conversion")
+/// One of the conversions in `struct_codec`.
+pub(super) type Convert = fn(&mut Vec<u8>, &[u8]) -> Result<(), NotConverted>;
+
+/// Converts the text of a JSON object, and passes the tokens of the result to `take`. Its fields are not sorted.
+pub(super) fn convert(
+    text: &str,
+    convert: Convert,
+    take: impl FnOnce(&[Token<'_>]) -> Result<(), Refused>,
+) -> Result<(), Refused> {
+    let mut unsorted = UNSORTED.try_with(Cell::take).unwrap_or_default();
+    unsorted.clear();
+    convert(&mut unsorted, text.as_bytes()).map_err(|refused| {
+        Refused::new(match refused {
+            NotConverted::NotJson(error) => format!("the text is not JSON: {error}"),
+            NotConverted::NotObject => "an HRecord must be a JSON object".to_owned(),
+            NotConverted::LikeLabel { .. } => format!("{refused}, {KEEP_OBJECT}"),
+            NotConverted::Number { .. } => format!("{refused}; write it as a string"),
+            NotConverted::TooDeep => refused.to_string(),
+        })
+    })?;
+    let taken = with_decoder(&unsorted, |decoder| decoder.decode_unsorted(&unsorted, take));
+    if unsorted.len() <= MAX_REUSED_BYTES {
+        // This fails only while the thread ends.
+        let _ = UNSORTED.try_with(|slot| slot.set(unsorted));
+    }
+    taken.map_err(|error| Refused::new(error.message()))?
 }
 
-struct Value<'e>(&'e mut StructEncoder);
-
-impl<'de> DeserializeSeed<'de> for Value<'_> {
-    type Value = ();
-
-    fn deserialize<D: de::Deserializer<'de>>(self, parser: D) -> Result<(), D::Error> {
-        parser.deserialize_any(self)
-    }
-}
-
-impl<'de> Visitor<'de> for Value<'_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("JSON")
-    }
-
-    fn visit_unit<E>(self) -> Result<(), E> {
-        self.0.null();
-        Ok(())
-    }
-
-    fn visit_bool<E>(self, truth: bool) -> Result<(), E> {
-        self.0.bool(truth);
-        Ok(())
-    }
-
-    fn visit_i64<E: de::Error>(self, number: i64) -> Result<(), E> {
-        self.visit_f64(number as f64)
-    }
-
-    fn visit_u64<E: de::Error>(self, number: u64) -> Result<(), E> {
-        self.visit_f64(number as f64)
-    }
-
-    fn visit_f64<E: de::Error>(self, number: f64) -> Result<(), E> {
-        (number.abs() <= MAX_EXACT).then(|| self.0.number(number)).ok_or_else(unusual)
-    }
-
-    fn visit_str<E>(self, text: &str) -> Result<(), E> {
-        self.0.text(text);
-        Ok(())
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
-        self.0.can_nest().then(|| self.0.begin_list()).ok_or_else(unusual)?;
-        while items.next_element_seed(Value(self.0))?.is_some() {}
-        self.0.end();
-        Ok(())
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut fields: A) -> Result<(), A::Error> {
-        self.0.can_nest().then(|| self.0.begin_object()).ok_or_else(unusual)?;
-        while fields.next_key_seed(Name(self.0))?.is_some() {
-            fields.next_value_seed(Value(self.0))?;
+/// Writes the first value of some tokens, and advances past it.
+pub(super) fn copy(tokens: &mut &[Token<'_>], encoder: &mut StructEncoder) -> Result<(), Refused> {
+    match tokens.split_off_first().copied() {
+        Some(Token::Object(_) | Token::List(_)) if !encoder.can_nest() => return Err(Refused::too_deep()),
+        Some(Token::Object(count)) => {
+            encoder.begin_object();
+            (0..2 * count).try_for_each(|_| copy(tokens, encoder))?;
+            encoder.end();
         }
-        self.0.end();
-        Ok(())
+        Some(Token::List(count)) => {
+            encoder.begin_list();
+            (0..count).try_for_each(|_| copy(tokens, encoder))?;
+            encoder.end();
+        }
+        Some(Token::Name(name)) => encoder.name(name),
+        Some(Token::Text(text)) => encoder.text(text),
+        Some(Token::Bool(truth)) => encoder.bool(truth),
+        // The integers were doubles, so these casts are exact.
+        Some(Token::Integer(number)) => encoder.number(number as f64),
+        Some(Token::Unsigned(number)) => encoder.number(number as f64),
+        Some(Token::Float(number)) => encoder.number(number),
+        Some(Token::Null) | None => encoder.null(),
     }
-}
-
-struct Name<'e>(&'e mut StructEncoder);
-
-impl<'de> DeserializeSeed<'de> for Name<'_> {
-    type Value = ();
-
-    fn deserialize<D: de::Deserializer<'de>>(self, parser: D) -> Result<(), D::Error> {
-        parser.deserialize_str(self)
-    }
-}
-
-impl Visitor<'_> for Name<'_> {
-    type Value = ();
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a field name")
-    }
-
-    fn visit_str<E: de::Error>(self, name: &str) -> Result<(), E> {
-        (!name.starts_with(tree::SERDE_JSON_PREFIX)).then(|| self.0.name(name)).ok_or_else(unusual)
-    }
+    Ok(())
 }
 
 /// Formats the tokens of a payload as JSON.

@@ -4,7 +4,15 @@ use super::decoder::Token;
 use chrono::{DateTime, NaiveDate, NaiveTime, SecondsFormat, Utc};
 use hstreamdb_proto::label::Label;
 use hstreamdb_proto::label::name::{BINARY, DATE, DECIMAL, TIME, TIMESTAMP};
+use hstreamdb_proto::sql_value::struct_codec;
 use std::{any::type_name, borrow::Cow};
+
+/// The name of a newtype struct whose content is meant as a type label.
+pub(crate) const LABEL_TYPE: &str = "$hstreamdb::label";
+
+/// Ends the refusal of an object that has the form of a label.
+pub(super) const KEEP_OBJECT: &str = "so it would be read back as another type; append the record as JSON text, which \
+                                      is stored unchanged, or pass the value itself";
 
 const STANDARD_CRATES: [&str; 3] = ["alloc::", "core::", "std::"];
 const POINTERS: [&str; 9] =
@@ -61,6 +69,19 @@ fn in_utc(text: &str) -> Cow<'_, str> {
     converted.map_or(text.into(), |time| time.to_rfc3339_opts(SecondsFormat::AutoSi, true).into())
 }
 
+/// Returns the reason to refuse an application's object, given as JSON text, if it would be read as a type label.
+pub fn label_refusal(object: &str) -> Option<String> {
+    let mut encoded = Vec::new();
+    struct_codec::write_record_of_doubles(&mut encoded, object.as_bytes()).ok()?;
+    encoded_label_refusal(&encoded)
+}
+
+#[cold]
+pub(super) fn encoded_label_refusal(object: &[u8]) -> Option<String> {
+    let label = struct_codec::label_name(object)?;
+    Some(format!("the object has the form of the type label {label}, {KEEP_OBJECT}"))
+}
+
 /// Recognises a type label. `tokens` starts after a `Token::Object(1)`. Also returns the tokens that follow the label.
 ///
 /// Internal to this repository's crates: it can change in any release.
@@ -75,7 +96,7 @@ pub fn split_label<'a>(tokens: &'a [Token<'a>]) -> Option<(Label<'a>, &'a [Token
                 [Name(name), Text(text)] => Some((*name, *text)),
                 _ => None,
             });
-            Some((Label::Binary(Label::binary_content(fields)?), rest))
+            Some((Label::of_base64(Label::binary_content(fields)?)?, rest))
         }
         _ => None,
     }

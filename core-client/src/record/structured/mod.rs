@@ -1,13 +1,12 @@
 //! Writes and reads `google.protobuf.Struct`, the payload of an HRecord, without a tree of values.
 //!
-//! The direct conversions handle valid input in its usual form. Everything else goes through [`tree`], which defines
-//! the results and the error messages. Typed records, which have [`labels`], are always converted directly.
+//! The direct readers handle valid payloads in their usual form. All others go through [`tree`], which defines the
+//! results and the error messages.
 
 mod decoder;
 mod deserializer;
 mod encoder;
 mod findings;
-mod guess;
 mod json;
 mod labels;
 mod lenient;
@@ -21,14 +20,14 @@ mod tree;
 
 pub use decoder::{StructDecoder, Token};
 pub use encoder::StructEncoder;
-pub(crate) use guess::Guess;
-pub use labels::split_label;
+pub(crate) use labels::LABEL_TYPE;
+pub use labels::{label_refusal, split_label};
 pub(crate) use lenient::{duration_of, exceeds_decimal};
 pub(crate) use output::{EXACT_DECIMAL, EXACT_SOME, EXACT_TYPE, Style};
 pub(crate) use refused::Refused;
 
 use super::{PayloadKind, row::json_object};
-use crate::error::Result;
+use crate::error::{Error, ErrorKind, Result};
 use bytes::Bytes;
 use findings::Findings;
 use hstreamdb_proto::label::has_label;
@@ -45,18 +44,19 @@ thread_local! {
     static DECODER: Cell<StructDecoder> = const { Cell::new(StructDecoder::new()) };
 }
 
-/// Encodes the text of a JSON object. An integer that a double cannot represent is an error.
-pub(super) fn from_json(text: &str) -> Result<Bytes> {
-    encode(|encoder| json::transcode(text, encoder)).map_or_else(|| tree::from_json(text), Ok)
-}
-
-/// Encodes the text of a JSON object, and rounds its integers to doubles.
-pub(super) fn from_json_of_doubles(text: &str) -> Result<Bytes> {
-    encode(|encoder| json::transcode(text, encoder)).map_or_else(|| tree::from_json_of_doubles(text), Ok)
+/// Encodes the text of a JSON object.
+pub(super) fn from_json(text: &str, convert: json::Convert) -> Result<Bytes> {
+    let write =
+        |encoder: &mut Output| json::convert(text, convert, |mut tokens| json::copy(&mut tokens, encoder));
+    try_encode(write).map_err(invalid)
 }
 
 pub(super) fn from_serialize<T: Serialize + ?Sized>(value: &T) -> Result<Bytes> {
-    encode(|encoder| serializer::serialize(value, encoder)).map_or_else(|| tree::from_serialize(value), Ok)
+    try_encode(|encoder| serializer::serialize(value, encoder)).map_err(invalid)
+}
+
+fn invalid(refused: Refused) -> Error {
+    Error::new(ErrorKind::InvalidArgument, "encode hrecord").with_message(refused.to_string())
 }
 
 /// Encodes a typed record: values that JSON lacks get a type label. Also returns the value's [shape](Output::shape).
@@ -139,10 +139,6 @@ pub(super) fn are_equal(one: &[u8], other: &[u8]) -> bool {
 /// Passes the tokens of a payload to `take`.
 pub(super) fn read<R>(payload: &[u8], take: impl FnOnce(&[Token<'_>]) -> R) -> Result<R> {
     with_decoder(payload, |decoder| decoder.read(payload, take))
-}
-
-fn encode(write: impl FnOnce(&mut Output) -> Option<()>) -> Option<Bytes> {
-    try_encode(|encoder| write(encoder).ok_or(())).ok()
 }
 
 /// Takes the encoder from the thread while it is in use, because `write` may run code that encodes another record.

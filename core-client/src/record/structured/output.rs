@@ -29,6 +29,8 @@ pub(super) struct Output {
     pub style: Style,
     /// A hash of the value's fields, variants and options, but not of its scalars.
     pub shape: u64,
+    /// Whether the objects that are being written are meant as type labels.
+    pub is_in_label: bool,
     /// Present while the type is examined.
     pub survey: Option<Survey>,
 }

@@ -1,6 +1,7 @@
 //! [`Refused`]: the error of the serialiser and the deserialiser.
 
 use crate::field_path::FieldPath;
+use hstreamdb_proto::structure::MAX_DEPTH;
 use serde::{de, ser};
 use std::{fmt, mem};
 
@@ -15,6 +16,10 @@ impl Refused {
     }
 
     #[cold]
+    pub(super) fn too_deep() -> Self {
+        Refused::new(format_args!("the record is nested deeper than {MAX_DEPTH} levels"))
+    }
+
     pub(crate) fn rounded_decimal() -> Self {
         Refused::new(
             "rust_decimal cannot hold all digits of the stored decimal; read it as a String, or round it in SQL",

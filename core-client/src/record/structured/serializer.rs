@@ -1,14 +1,17 @@
 //! Serialises the application's types to a `Struct`, with the data model of `serde_json`.
 //!
-//! With `LABELS`, values that JSON lacks get a type label. Without it, only integers that a double would round do.
+//! With `LABELS`, values that JSON lacks get a type label. Without it, only large integers do.
 
 use super::output::{EXACT_SOME, EXACT_TYPE, Output, Style};
-use super::{encoder::StructEncoder, labels, refused::Refused, tree};
+use super::{encoder::StructEncoder, json, labels, refused::Refused};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hstreamdb_proto::label::{MAX_PLAIN_INTEGER, name};
-use hstreamdb_proto::structure::MAX_DEPTH;
+use hstreamdb_proto::sql_value::struct_codec::write_plain_record;
 use serde::ser::{self, Serialize};
 use std::{any::type_name, mem, ptr};
+
+/// The start of the names with which `serde_json` marks raw values and numbers of arbitrary precision.
+const SERDE_JSON_PREFIX: &str = "$serde_json::";
 
 /// The steps of a shape, besides names.
 const NULL_STEP: u64 = 1;
@@ -16,9 +19,8 @@ const SOME_STEP: u64 = 2;
 const ITEM_STEP: u64 = 3;
 const END_STEP: u64 = 4;
 
-/// Returns `None` if the value cannot be stored. Only then is it serialised a second time, for the error message.
-pub(super) fn serialize<T: Serialize + ?Sized>(value: &T, encoder: &mut Output) -> Option<()> {
-    Value::<false>::new(encoder, Role::Value).write(value).ok()
+pub(super) fn serialize<T: Serialize + ?Sized>(value: &T, encoder: &mut Output) -> Written {
+    Value::<false>::new(encoder, Role::Value).write(value)
 }
 
 /// Serialises a typed record.
@@ -93,7 +95,7 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
         let object = self.object(1)?;
         object.encoder.name(label);
         object.encoder.text(text);
-        object.finish()
+        object.finish_label()
     }
 
     /// Returns the error for a value that cannot have its role.
@@ -122,14 +124,7 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
 
     #[inline]
     fn integer(self, number: i128) -> Written {
-        let is_double = || {
-            i64::try_from(number).map_or_else(
-                |_| u64::try_from(number).is_ok_and(|number| number as f64 as i128 == number.into()),
-                |number| number as f64 as i128 == number.into(),
-            )
-        };
-        if number.unsigned_abs() > MAX_PLAIN_INTEGER.into() && self.is_in_record() && (LABELS || !is_double())
-        {
+        if number.unsigned_abs() > MAX_PLAIN_INTEGER.into() && self.is_in_record() {
             let label = if i64::try_from(number).is_ok() { name::INTEGER } else { name::DECIMAL };
             return self.label(label, &number.to_string());
         }
@@ -140,7 +135,7 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
     #[inline]
     fn float(self, number: impl Serialize + Into<f64> + Copy) -> Written {
         let double: f64 = number.into();
-        if LABELS && !double.is_finite() {
+        if !double.is_finite() {
             return Err(Refused::new(format_args!("{double} cannot be stored; use an Option, or a string")));
         }
         if LABELS && self.encoder.style != Style::Stored && self.is_in_record() && double.fract() == 0.0 {
@@ -153,10 +148,7 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
                 self.label(name::FLOAT, &format!("{double:?}"))
             };
         }
-        self.scalar(
-            number,
-            |encoder| if double.is_finite() { encoder.number(double) } else { encoder.null() },
-        )
+        self.scalar(number, |encoder| encoder.number(double))
     }
 
     /// Begins an object or a list.
@@ -166,7 +158,7 @@ impl<'e, const LABELS: bool> Value<'e, LABELS> {
             return Err(self.misplaced());
         }
         if !self.encoder.can_nest() {
-            return Err(Refused::new(format_args!("the record is nested deeper than {MAX_DEPTH} levels")));
+            return Err(Refused::too_deep());
         }
         begin(self.encoder);
         Ok(self.children(ends))
@@ -273,7 +265,7 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
                 self.encoder.name(text);
                 Ok(())
             }
-            Role::JsonText => write_json(text, Value::<LABELS>::new(self.encoder, Role::Value)),
+            Role::JsonText => write_json(text, self.encoder),
         }
     }
 
@@ -287,7 +279,7 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
         let mut content = self.variant(name::BINARY)?.object(2)?;
         content.field(name::BASE64, &BASE64_STANDARD.encode(bytes))?;
         content.field(name::SUBTYPE, "00")?;
-        content.finish()
+        content.finish_label()
     }
 
     fn serialize_none(self) -> Written {
@@ -331,8 +323,14 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
         self.derived().serialize_str(variant)
     }
 
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Written {
-        self.derived().write(value)
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, name: &str, value: &T) -> Written {
+        if name != labels::LABEL_TYPE {
+            return self.derived().write(value);
+        }
+        self.encoder.is_in_label = true;
+        Value::<LABELS> { encoder: &mut *self.encoder, ..self }.write(value)?;
+        self.encoder.is_in_label = false;
+        Ok(())
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -375,7 +373,7 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
 
     #[inline]
     fn serialize_struct(self, name: &str, _: usize) -> Written<Children<'e, LABELS>> {
-        if self.role == Role::Value && name.starts_with(tree::SERDE_JSON_PREFIX) {
+        if self.role == Role::Value && name.starts_with(SERDE_JSON_PREFIX) {
             return Ok(self.children(0));
         }
         let object = self.derived().object(1)?;
@@ -398,17 +396,13 @@ impl<'e, const LABELS: bool> ser::Serializer for Value<'e, LABELS> {
 }
 
 #[cold]
-fn write_json<const LABELS: bool>(text: &str, value: Value<'_, LABELS>) -> Written {
-    let json: serde_json::Value = serde_json::from_str(text).map_err(Refused::new)?;
-    match json.as_number() {
-        // A number of arbitrary precision would serialise as its text again.
-        Some(number) => match (number.as_i128(), number.as_f64()) {
-            (Some(integer), _) => value.integer(integer),
-            (None, Some(double)) if number.is_f64() => value.float(double),
-            _ => Err(Refused::new("the number is out of range")),
-        },
-        None => value.write(&json),
+fn write_json(text: &str, encoder: &mut StructEncoder) -> Written {
+    if !encoder.is_open() {
+        return json::convert(text, write_plain_record, |mut tokens| json::copy(&mut tokens, encoder));
     }
+    json::convert(&format!(r#"{{"value":{text}}}"#), write_plain_record, |tokens| {
+        json::copy(&mut tokens.get(2..).unwrap_or_default(), encoder)
+    })
 }
 
 /// The fields of an object or the items of a list.
@@ -477,7 +471,19 @@ impl<const LABELS: bool> Children<'_, LABELS> {
     }
 
     fn finish(self) -> Written {
+        if self.encoder.is_in_label {
+            return self.finish_label();
+        }
+        (0..self.ends).try_for_each(|_| self.encoder.end_plain()).map_err(Refused::new)?;
+        self.note_end()
+    }
+
+    fn finish_label(self) -> Written {
         (0..self.ends).for_each(|_| self.encoder.end());
+        self.note_end()
+    }
+
+    fn note_end(self) -> Written {
         if LABELS {
             self.encoder.note(END_STEP);
             if let Some(name) = &self.encoder.repeated {

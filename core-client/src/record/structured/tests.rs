@@ -2,13 +2,23 @@
 
 use super::*;
 use crate::allocations;
+use hstreamdb_proto::sql_value::struct_codec::{struct_of, write_plain_record};
 use proptest::prelude::*;
+use prost::Message as _;
 use serde::Deserialize;
 use serde_json::{Value as Json, json, value::RawValue};
 use std::collections::BTreeMap;
 
 fn messages<T>(result: Result<T>) -> Result<T, String> {
     result.map_err(|error| error.to_string())
+}
+
+fn from_json(text: &str) -> Result<Bytes> {
+    super::from_json(text, write_plain_record)
+}
+
+fn through_tree(text: &str) -> Option<Bytes> {
+    struct_of(text).ok().map(|fields| fields.encode_to_vec().into())
 }
 
 fn tree_json(payload: &[u8]) -> Result<String> {
@@ -49,11 +59,9 @@ proptest! {
 
     #[test]
     fn direct_conversions_equal_those_through_a_tree(text in texts()) {
-        prop_assert_eq!(messages(from_json(&text)), messages(tree::from_json(&text)));
-        prop_assert_eq!(messages(from_json_of_doubles(&text)), messages(tree::from_json_of_doubles(&text)));
-        // The tree refuses the integers that get a label.
-        if let Some(json) = serde_json::from_str::<Json>(&text).ok().filter(|_| !text.contains("9007199254740993")) {
-            prop_assert_eq!(messages(from_serialize(&json)), messages(tree::from_serialize(&json)));
+        prop_assert_eq!(from_json(&text).ok(), through_tree(&text));
+        if let Ok(json) = serde_json::from_str::<Json>(&text) {
+            prop_assert_eq!(from_serialize(&json).ok(), through_tree(&json.to_string()));
         }
         if let Ok(payload) = from_json(&text) {
             prop_assert_eq!(to_json(&payload, false).unwrap(), tree_json(&payload).unwrap());
@@ -102,14 +110,17 @@ fn order() -> Order {
 
 #[track_caller]
 fn assert_direct<T: Serialize + ?Sized>(value: &T) {
-    assert_eq!(encode(|encoder| serializer::serialize(value, encoder)), tree::from_serialize(value).ok());
+    assert_eq!(
+        from_serialize(value).ok(),
+        serde_json::to_value(value).ok().and_then(|json| through_tree(&json.to_string()))
+    );
 }
 
 #[test]
 fn every_kind_of_serde_type_is_converted_directly() {
     assert_direct(&order());
     assert_direct(&Status::Split(1, 'a'));
-    assert_direct(&BTreeMap::from([(u64::MAX, f64::NAN), (3, 0.5)]));
+    assert_direct(&BTreeMap::from([(u64::MAX, -1.0), (3, 0.5)]));
     assert_direct(&BTreeMap::from([(true, std::ffi::CString::new("ab").unwrap())]));
     let raw = |text: &str| RawValue::from_string(text.to_owned()).unwrap();
     assert_direct(&raw(r#"{"b":[1],"a":2}"#));

@@ -163,7 +163,7 @@ async fn p15_empty_and_unusual_records_come_back_as_they_went_in() {
     let client = node.client().await;
     create(&client, "s", 3).await;
     let json =
-        r#"{"":"","deep":{"list":[[],[null,[true]],{}]},"exact":9007199254740992,"float":-0.5,"null":null}"#;
+        r#"{"":"","deep":{"list":[[],[null,[true]],{}]},"exact":9007199254740991,"float":-0.5,"null":null}"#;
     let records = [
         Record::raw(""),
         Record::raw("").with_key("key"),
@@ -199,8 +199,6 @@ async fn p15_empty_and_unusual_records_come_back_as_they_went_in() {
     assert_eq!(hrecord.to_json().unwrap(), json);
     let attributes = stored.values().flatten().find(|record| record.key == "attributes").unwrap();
     assert_eq!(attributes.attribute("naïve"), Some("ü\n"));
-    // An integer either round-trips exactly or is rejected.
-    let exact = r#"{"n":73314510714175488}"#;
-    assert_eq!(HRecord::from_json(exact).unwrap().to_json(), exact);
-    assert!(HRecord::from_json(r#"{"n":9007199254740993}"#).is_err());
+    let long = HRecord::from_json(r#"{"n":9007199254740993}"#).unwrap();
+    assert_eq!(long.to_json(), r#"{"n":{"$numberLong":"9007199254740993"}}"#);
 }

@@ -1,8 +1,8 @@
 //! Decodes the values of a Struct.
 
-use super::encode::integer_front;
+use super::scalars::integer_front;
 use super::wire::members;
-use crate::label;
+use crate::label::{self, Label};
 use crate::sql_value::number::whole;
 use crate::sql_value::{Value, json};
 use crate::structure::MAX_DEPTH;
@@ -106,6 +106,25 @@ fn labelled(mut object: &[u8]) -> Option<Value<'static>> {
     let label = label::name::ALL.iter().find(|label| label.as_bytes() == name)?;
     let (TEXT, Field::Bytes(text)) = field(&mut value)? else { return None };
     Value::of_label(label, std::str::from_utf8(text).ok()?)
+}
+
+/// Returns the name of an encoded object's only field if SQL or a client would read the object as a type label.
+pub fn label_name(object: &[u8]) -> Option<&str> {
+    // If a name occurs twice, the last value wins.
+    let mut fields = members(object);
+    let first = fields.next()?.filter(|(name, _)| name.starts_with('$'))?;
+    let (name, mut value) = fields.try_fold(first, |_, field| field.filter(|(name, _)| *name == first.0))?;
+    let is_label = match field(&mut value)? {
+        (TEXT, Field::Bytes(text)) => is_label(name, std::str::from_utf8(text).ok()?),
+        _ => Label::of_struct(object).is_some(),
+    };
+    is_label.then_some(name)
+}
+
+fn is_label(name: &str, text: &str) -> bool {
+    // Rust's codec also reads a decimal with an exponent that SQL cannot hold.
+    let is_number = name == label::name::DECIMAL && text.parse().is_ok_and(f64::is_finite);
+    is_number || Label::of_text(name, text).is_some() || Value::of_label(name, text).is_some()
 }
 
 /// Writes a value as canonical JSON.

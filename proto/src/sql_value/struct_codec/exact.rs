@@ -2,29 +2,30 @@
 //!
 //! The output follows the ordinary encoding of the same text, whose fields it replaces.
 
-use super::encode::{write_field, write_wanted};
-use super::json_scanner::{Scanner, is_long_number};
+use super::encode::write_field;
+use super::from_json::write_wanted;
+use super::numbers::is_long_number;
 use super::wire::{bytes, nested};
+use crate::parse::json_fields;
 use crate::sql_value::Value;
 use crate::sql_value::decimal::Decimal;
 use crate::structure::MAX_DEPTH;
-use serde_json::value::RawValue;
 use smallvec::SmallVec;
 use std::borrow::Cow;
-use std::collections::BTreeMap;
 
 /// The name and the JSON of each field.
-type Fields<'j> = SmallVec<[(Cow<'j, [u8]>, &'j [u8]); 32]>;
+type Fields<'j> = SmallVec<[(Cow<'j, str>, &'j str); 32]>;
 
 /// Writes those fields of a JSON object that `is_exact` accepts and that have a long number.
 pub fn write_exact_fields(out: &mut Vec<u8>, json: &[u8], is_exact: &dyn Fn(&[u8]) -> bool) {
     let fields = fields_of(json);
-    for (index, (name, json)) in fields.iter().enumerate().filter(|(_, (name, _))| is_exact(name)) {
-        if let Some(value) = std::str::from_utf8(json).ok().and_then(|json| exact(json, 0))
+    for (index, (name, json)) in fields.iter().enumerate().filter(|(_, (name, _))| is_exact(name.as_bytes()))
+    {
+        if let Some(value) = exact(json, 0)
             && fields[index + 1..].iter().all(|(later, _)| later != name)
         {
             let start = out.len();
-            if write_field(out, &String::from_utf8_lossy(name), &value).is_err() {
+            if write_field(out, name, &value).is_err() {
                 out.truncate(start);
             }
         }
@@ -36,8 +37,8 @@ pub fn write_exact_fields(out: &mut Vec<u8>, json: &[u8], is_exact: &dyn Fn(&[u8
 pub fn write_exact_parts(out: &mut Vec<u8>, json: &[u8], parts: &[&str], is_exact: &dyn Fn(&[u8]) -> bool) {
     let fields = fields_of(json);
     let objects = parts.iter().map_while(|part| {
-        let (name, json) = fields.iter().rfind(|(name, _)| **name == *part.as_bytes())?;
-        json.starts_with(b"{").then_some((name, *json))
+        let (name, json) = fields.iter().rfind(|(name, _)| name == part)?;
+        json.starts_with('{').then_some((name.as_bytes(), json.as_bytes()))
     });
     for (name, json) in objects {
         let mut object = Vec::new();
@@ -54,14 +55,7 @@ pub fn write_exact_parts(out: &mut Vec<u8>, json: &[u8], parts: &[&str], is_exac
 }
 
 fn fields_of(json: &[u8]) -> Fields<'_> {
-    let mut fields = Fields::new();
-    let scanned = Scanner::new(json)
-        .fields(|scanner, name| scanner.value_text().map(|value| fields.push((Cow::Borrowed(name), value))));
-    if scanned.is_some() {
-        return fields;
-    }
-    let parsed: BTreeMap<String, &RawValue> = serde_json::from_slice(json).unwrap_or_default();
-    parsed.into_iter().map(|(name, value)| (Cow::Owned(name.into_bytes()), value.get().as_bytes())).collect()
+    json_fields::fields(std::str::from_utf8(json).unwrap_or_default()).collect()
 }
 
 /// Converts a long number, or an array that has one. A number that no DECIMAL holds becomes a string, which columns
@@ -73,12 +67,13 @@ pub fn exact(json: &str, depth: usize) -> Option<Value<'_>> {
     if !json.starts_with('[') || depth == MAX_DEPTH {
         return None;
     }
-    let elements = serde_json::from_str::<Vec<&RawValue>>(json).ok()?;
+    let mut elements = Vec::new();
+    json_fields::elements(json, |element| elements.push(element)).ok()?;
     let mut has_long_number = false;
     let array = Value::array(elements.into_iter().map(|element| {
-        let value = exact(element.get(), depth + 1);
+        let value = exact(element, depth + 1);
         has_long_number |= value.is_some();
-        value.map_or_else(|| element.get().to_owned(), |value| value.to_json())
+        value.map_or_else(|| element.to_owned(), |value| value.to_json())
     }));
     has_long_number.then_some(array)
 }

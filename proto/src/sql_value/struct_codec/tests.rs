@@ -1,13 +1,15 @@
 //! Tests of the Struct encoding against the one that clients use.
 
 use super::decode::{read_within, write_object};
-use super::encode::{Form, write_parsed};
 use super::*;
+use crate::parse::json_fields;
 use crate::sql_value::Value;
-use crate::structure::{MAX_DEPTH, Object, parse as struct_of};
+use crate::structure::{MAX_DEPTH, Object};
 use proptest::prelude::*;
 use prost::Message as _;
 use prost_types::Struct;
+use serde_json::{Map, Value as Json, value::RawValue};
+use std::collections::BTreeMap;
 
 fn written(json: &str) -> Vec<u8> {
     let mut out = Vec::new();
@@ -67,6 +69,42 @@ fn long_fields_have_the_right_length() {
     }
 }
 
+#[test]
+fn a_number_of_a_record_keeps_its_digits_or_is_refused() {
+    let stored = |number: &str| {
+        let fields = struct_of(&format!(r#"{{"a":[{{"id":{number}}}]}}"#)).map_err(|why| why.to_string())?;
+        Ok::<_, String>(serde_json::to_value(Object(&fields)).unwrap()["a"][0]["id"].to_string())
+    };
+    for (number, expected) in [
+        ("9007199254740991", "9007199254740991"),
+        ("-0", "-0.0"),
+        ("0.30000000000000004", "0.30000000000000004"),
+        ("12.5000000000000000000", "12.5"),
+        ("0.00000000000000000001", "1e-20"),
+        ("0e999", "0"),
+        ("9007199254740992", r#"{"$numberLong":"9007199254740992"}"#),
+        ("-1234567890123456789", r#"{"$numberLong":"-1234567890123456789"}"#),
+        ("18446744073709551616", r#"{"$numberDecimal":"18446744073709551616"}"#),
+        ("1234567890.123456789", r#"{"$numberDecimal":"1234567890.123456789"}"#),
+        ("1.234567890123456789e3", r#"{"$numberDecimal":"1234.567890123456789"}"#),
+    ] {
+        assert_eq!(stored(number).unwrap(), expected);
+    }
+    for number in ["1e400", "1e-400", &"9".repeat(39), &format!("0.{}", "3".repeat(900_000))] {
+        let refusal = stored(number).unwrap_err();
+        assert!(refusal.contains(r#" in "id" has more than 38 digits"#) && refusal.len() < 200, "{refusal}");
+    }
+}
+
+fn as_doubles(json: Json) -> Json {
+    match json {
+        Json::Number(number) => number.as_f64().into(),
+        Json::Array(items) => items.into_iter().map(as_doubles).collect(),
+        Json::Object(fields) => fields.into_iter().map(|(name, value)| (name, as_doubles(value))).collect(),
+        other => other,
+    }
+}
+
 /// The text of a JSON object. Some of its scalars are malformed.
 fn any_object() -> impl Strategy<Value = String> {
     let scalar = prop_oneof![
@@ -99,19 +137,21 @@ proptest! {
             texts.extend([&[byte][..], &[syntax], &[]].map(|middle| [before, middle, after].concat()));
         }
         for text in texts {
-            let outcome = |write: &dyn Fn(&mut Vec<u8>) -> Result<(), serde_json::Error>| {
-                let mut out = vec![7];
-                (write(&mut out).map_err(|error| error.to_string()), out)
-            };
-            let is_wanted = |name: &[u8]| name != b"b";
-            prop_assert_eq!(
-                outcome(&|out| write_wanted(out, &text, &is_wanted).map(drop)),
-                outcome(&|out| write_parsed(out, &text, Form::Read, &is_wanted))
-            );
-            prop_assert_eq!(
-                outcome(&|out| write_object_of_text(out, &text)),
-                outcome(&|out| write_parsed(out, &text, Form::Stored, &|_| true))
-            );
+            let parsed = serde_json::from_slice::<Map<String, Json>>(&text);
+            let mut out = vec![7];
+            match (write_record_of_doubles(&mut out, &text), &parsed) {
+                (Ok(()), Ok(fields)) => {
+                    let read = serde_json::to_value(Object(&Struct::decode(&out[1..]).unwrap())).unwrap();
+                    prop_assert_eq!(as_doubles(read), as_doubles(fields.clone().into()));
+                }
+                (written, _) => prop_assert!(written.is_err() && parsed.is_err() && out == [7]),
+            }
+            let text = String::from_utf8_lossy(&text);
+            let mut found = BTreeMap::new();
+            let scanned = json_fields::members(&text, |name, value| _ = found.insert(name.into_owned(), value));
+            let raw = serde_json::from_str::<BTreeMap<String, &RawValue>>(&text).ok();
+            let expected = raw.map(|raw| raw.into_iter().map(|(name, value)| (name, value.get())).collect());
+            prop_assert_eq!(scanned.ok().map(|()| found), expected);
         }
     }
 

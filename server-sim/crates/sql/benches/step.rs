@@ -6,7 +6,7 @@ use hstream_query::Engine;
 use hstream_query::engine::{Action, Context, Operator, Query, Rows};
 use hstream_sql::Sql;
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
-use hstreamdb_proto::structure::parse;
+use hstreamdb_proto::sql_value::struct_codec::struct_of;
 use prost::Message as _;
 use std::time::Duration;
 
@@ -36,7 +36,7 @@ fn ride(row: u32) -> String {
 fn record(row: u32, encoding: Encoding) -> Bytes {
     let mut header = HStreamRecordHeader { key: format!("U{}", row % 9), ..HStreamRecordHeader::default() };
     let payload = match encoding {
-        Encoding::Struct => parse(&ride(row)).expect("an object").encode_to_vec(),
+        Encoding::Struct => struct_of(&ride(row)).expect("an object").encode_to_vec(),
         Encoding::Labelled => {
             let step = operator("SELECT * FROM rides;").step(&batch(&[record(row, Encoding::Struct)]), 0);
             return step.expect("it goes on").results.remove(0).record;
@@ -165,7 +165,7 @@ fn million(criterion: &mut Criterion) {
     for first in (0..1_000_000).step_by(50_000) {
         let records = (first..first + 50_000).map(|id| {
             let json = format!(r#"{{"id": {id}, "a": {}, "b": {}, "c": 7}}"#, id % 1000, id % 77);
-            let payload = parse(&json).expect("an object").encode_to_vec().into();
+            let payload = struct_of(&json).expect("an object").encode_to_vec().into();
             HStreamRecord { header: None, payload }.encode_to_vec().into()
         });
         let records: Vec<Bytes> = records.collect();

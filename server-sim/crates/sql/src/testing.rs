@@ -9,7 +9,8 @@ use hstream_query::engine::{
 };
 use hstream_query::{Engine, PARTS, part_of};
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader};
-use hstreamdb_proto::structure::{Object, parse};
+use hstreamdb_proto::sql_value::struct_codec::struct_of;
+use hstreamdb_proto::structure::Object;
 use prost::Message as _;
 use prost_types::Struct;
 use std::collections::BTreeMap;
@@ -24,7 +25,7 @@ pub(crate) fn record(flag: i32, key: &str, payload: &[u8]) -> Bytes {
 }
 
 pub(crate) fn object(json: &str) -> Bytes {
-    record(JSON, "k", &parse(json).unwrap().encode_to_vec())
+    record(JSON, "k", &struct_of(json).unwrap().encode_to_vec())
 }
 
 pub(crate) fn batch(records: &[Bytes]) -> Rows<'_> {

@@ -38,7 +38,6 @@ mod consume;
 mod existing;
 pub(super) mod findings;
 mod grpc_status;
-mod hrecord;
 mod input;
 pub(super) mod jobs;
 mod offset;

@@ -1,6 +1,5 @@
 //! The JSON form of records. A record that was read can be appended again unchanged.
 
-use super::hrecord::structure;
 use super::stream_changes::given;
 use super::streams::format_time;
 use super::text::Text;
@@ -13,6 +12,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use hstreamdb_proto::api::h_stream_record_header::Flag;
 use hstreamdb_proto::api::{HStreamRecord, HStreamRecordHeader, RecordId};
+use hstreamdb_proto::sql_value::struct_codec::{Refused, struct_of};
 use prost::Message as _;
 use prost_types::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -36,7 +36,7 @@ pub(super) enum Type {
     /// Bytes.
     #[serde(alias = "raw")]
     Raw,
-    /// An object, whose numbers are doubles.
+    /// An object, in which long numbers and other types have labels.
     #[serde(alias = "hrecord")]
     Hrecord,
 }
@@ -120,9 +120,7 @@ impl NewRecord {
         let is_object = json.starts_with('{');
         let hrecord = self.r#type.map_or(is_object && self.encoding.is_none(), |kind| kind == Type::Hrecord);
         let payload = match self.encoding {
-            _ if hrecord => {
-                structure(&self.data).map_err(|reason| format!("data: {reason}"))?.encode_to_vec()
-            }
+            _ if hrecord => struct_of(json).map_err(not_an_hrecord)?.encode_to_vec(),
             Some(Encoding::Base64) => {
                 BASE64_STANDARD.decode(string()?).map_err(|error| format!("data is not base64: {error}"))?
             }
@@ -133,6 +131,12 @@ impl NewRecord {
         let flag = if hrecord { Flag::Json } else { Flag::Raw };
         Ok(raw_record(flag, self.key.unwrap_or_else(|| key.to_owned()), self.attributes, payload))
     }
+}
+
+fn not_an_hrecord(refused: Refused) -> String {
+    format!(
+        "data: an HRECORD cannot hold this value, because {refused}; send the type RAW, which keeps the text"
+    )
 }
 
 /// Builds a RAW record.
@@ -304,8 +308,8 @@ mod tests {
         for (json, expected_text) in [
             (r#"{"key":"k"}"#, "missing field `data`"),
             (r#"{"keys":"k","data":1}"#, "unknown field `keys`"),
-            (r#"{"type":"HRECORD","data":"x"}"#, "data: an HRECORD is an object"),
-            (r#"{"data":{"id":9007199254740993}}"#, "9007199254740993"),
+            (r#"{"type":"HRECORD","data":"x"}"#, "it is JSON of another type"),
+            (r#"{"data":{"id":123456789012345678901234567890123456789}}"#, "38 digits"),
             (r#"{"encoding":"base64","data":"?"}"#, "data is not base64"),
             (r#"{"encoding":"base64","data":1}"#, "data must be a string"),
             (r#"{"encoding":"text","data":[]}"#, "data must be a string"),

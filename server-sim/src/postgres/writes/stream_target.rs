@@ -46,7 +46,7 @@ impl StreamTarget {
 
 impl Target for StreamTarget {
     fn push(&mut self, row: &[Value<'_>]) -> Result<()> {
-        let too_deep = |why: serde_json::Error| Error::new(code::PROGRAM_LIMIT_EXCEEDED, why.to_string());
+        let too_deep = |why: struct_codec::Refused| Error::new(code::PROGRAM_LIMIT_EXCEEDED, why.to_string());
         let given = |position: Option<usize>| row.get(position?).filter(|value| !value.is_null());
         self.encoded.clear();
         match row {

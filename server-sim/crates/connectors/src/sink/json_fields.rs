@@ -2,7 +2,7 @@
 //!
 //! Records pass through as their original text, so numbers keep all their digits.
 
-use hstreamdb_proto::parse::json_fields::{self, BadEscapes::UnpairedSurrogates};
+use hstreamdb_proto::parse::json_fields::{self, BadEscapes::UnpairedSurrogates, Nesting};
 use serde::de::IgnoredAny;
 
 /// Maximum nesting depth that is passed on as JSON. Python's parser stops at 1,000 levels, and
@@ -47,22 +47,11 @@ pub(super) fn replace_unpaired_surrogates(json: &str, out: &mut String) -> bool 
 }
 
 fn depth(json: &str) -> usize {
-    let mut depth = 0_usize;
+    let mut nesting = Nesting::default();
     let mut deepest = 0;
-    let mut text = false;
-    let mut escaped = false;
     for byte in json.bytes() {
-        match byte {
-            _ if escaped => escaped = false,
-            b'\\' => escaped = true,
-            b'"' => text = !text,
-            b'{' | b'[' if !text => {
-                depth += 1;
-                deepest = deepest.max(depth);
-            }
-            b'}' | b']' if !text => depth = depth.saturating_sub(1),
-            _ => {}
-        }
+        nesting.read(byte);
+        deepest = deepest.max(nesting.depth);
     }
     deepest
 }

@@ -14,7 +14,7 @@ use hstream_store::producer_table::ProducerLimits;
 use hstream_store::{FIRST_LSN, Lsn, ShardId, ShardSpec};
 use hstream_testkit::{HANG_TIMEOUT, sample};
 use hstreamdb_proto::api::HStreamRecord;
-use hstreamdb_proto::structure;
+use hstreamdb_proto::sql_value::struct_codec::struct_of;
 use prost::Message as _;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -27,7 +27,7 @@ const INITIAL: usize = 1;
 const KEYS: u8 = 24;
 
 fn fields(key: u8, change: &str) -> Vec<u8> {
-    structure::parse(&format!(r#"{{"k": "{key}", "op": "{change}"}}"#)).unwrap().encode_to_vec()
+    struct_of(&format!(r#"{{"k": "{key}", "op": "{change}"}}"#)).unwrap().encode_to_vec()
 }
 
 /// Emits the changes of the keys that `divisor` does not divide. A new row has the change `of_new_rows`.

@@ -68,7 +68,7 @@ fn name(operation: &Operation) -> String {
         Operation::Arithmetic(Arithmetic::Multiply) => "*",
         Operation::Arithmetic(Arithmetic::Divide) => "/",
         Operation::Arithmetic(Arithmetic::Remainder) => "%",
-        Operation::DecimalArithmetic(operator) => operator.symbol(),
+        Operation::DecimalArithmetic(operator) | Operation::FloatArithmetic(operator) => operator.symbol(),
         Operation::IntegerArithmetic(operator, Width::Integer) => {
             return format!("INT4 {}", operator.symbol());
         }

@@ -130,7 +130,7 @@ impl Binder<'_> {
                     _ => Ok(operand),
                 };
                 return Ok(self
-                    .plain_call(at, operation, vec![float(left)?, float(right)?])?
+                    .plain_call(at, Operation::FloatArithmetic(operator), vec![float(left)?, float(right)?])?
                     .with_type(Scalar::Double));
             }
             (Some(Date), Some(Date)) => (operation, Some(Scalar::Integer)),

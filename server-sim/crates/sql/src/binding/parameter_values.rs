@@ -3,9 +3,9 @@
 use super::description::Findings;
 use super::scope::unbound;
 use crate::syntax::suggest::nearest;
-use crate::values::{Type, Value, json};
+use crate::values::{Type, Value};
 use hstream_query::engine::{Context, ParameterSet, SqlError, TypedParameters, ZoneUses};
-use hstreamdb_proto::label::{self, Label};
+use hstreamdb_proto::label;
 use hstreamdb_proto::sql_error::{Fault, SqlState};
 use hstreamdb_proto::sql_value::pg_type::PgType;
 use serde_json::value::RawValue;
@@ -197,21 +197,8 @@ fn too_large() -> Fault {
 
 fn decoded(given: BTreeMap<String, &RawValue>) -> Result<ByName, Fault> {
     let values = given.into_iter().map(|(name, text)| match Value::of_any_json(text.get()) {
-        Some(Value::Json(object)) if is_invalid_label(&object) => {
-            Err(format!("the value of the parameter {name} is not valid for its type label").into())
-        }
         Some(value) => Ok((name, value)),
         None => Err(too_deep(&name)),
     });
     values.collect()
-}
-
-/// Whether an object that SQL cannot decode has only a label's field. A number that SQL cannot compute with, such as
-/// NaN, is valid: it equals the same object in a record.
-fn is_invalid_label(object: &str) -> bool {
-    let mut fields = json::fields(object);
-    let Some((name, value)) = fields.next().filter(|_| fields.next().is_none()) else { return false };
-    let text = json::unquoted(value).unwrap_or_default();
-    let is_number = matches!(Label::of_text(&name, &text), Some(Label::Decimal(_) | Label::Float(..)));
-    label::name::ALL.contains(&name.as_ref()) && !is_number
 }

@@ -121,6 +121,16 @@ impl Arithmetic {
         })
     }
 
+    /// Like [`apply`](Self::apply), but a FLOAT operand also makes a whole result a FLOAT.
+    #[inline]
+    pub(crate) fn apply_to_floats<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Outcome<'a> {
+        let has_float = matches!(left, Value::Float(_)) || matches!(right, Value::Float(_));
+        Ok(match self.apply(left, right)? {
+            Value::Integer(whole) if has_float => Value::Float(whole as f64),
+            result => result,
+        })
+    }
+
     /// Returns `None` if an operand is not exact.
     #[inline(never)]
     fn of_decimals<'a>(self, left: &Value<'_>, right: &Value<'_>) -> Option<Outcome<'a>> {

@@ -38,6 +38,9 @@ impl Expression {
             (Operation::DecimalArithmetic(arithmetic), [left, right]) => {
                 Expression::binary(left, right, row, |left, right| arithmetic.apply_to_decimals(left, right))
             }
+            (Operation::FloatArithmetic(arithmetic), [left, right]) => {
+                Expression::binary(left, right, row, |left, right| arithmetic.apply_to_floats(left, right))
+            }
             (Operation::And, _) => decide(false, arguments.iter().map(|argument| argument.truth(row))),
             (Operation::Or, _) => decide(true, arguments.iter().map(|argument| argument.truth(row))),
             (Operation::OrNull, [argument]) => Ok(argument.evaluate(row).unwrap_or(Value::Null)),

@@ -39,6 +39,8 @@ pub(crate) enum Operation {
     IntegerArithmetic(Arithmetic, Width),
     /// Arithmetic on declared decimals.
     DecimalArithmetic(Arithmetic),
+    /// Arithmetic with a declared float.
+    FloatArithmetic(Arithmetic),
     Cast(Target),
     Function(&'static Function),
     /// A function whose constant arguments [`Expression::folded`] has compiled.

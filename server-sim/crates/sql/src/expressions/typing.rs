@@ -87,16 +87,19 @@ pub(crate) fn check(
             comparison(&EQUALITY, operand(0), operand(1))
         }
         (Operation::Compare(_), _) => comparison(&ORDER, operand(0), operand(1)),
-        (Operation::Arithmetic(operator) | Operation::DecimalArithmetic(operator), [left, right]) => {
-            ARITHMETIC[*operator as usize].result(*left, *right).ok_or_else(|| {
-                SqlState::UndefinedFunction.fault(format!(
-                    "{} cannot be applied to {} and {}",
-                    operator.symbol(),
-                    left.names(),
-                    right.names()
-                ))
-            })
-        }
+        (
+            Operation::Arithmetic(operator)
+            | Operation::DecimalArithmetic(operator)
+            | Operation::FloatArithmetic(operator),
+            [left, right],
+        ) => ARITHMETIC[*operator as usize].result(*left, *right).ok_or_else(|| {
+            SqlState::UndefinedFunction.fault(format!(
+                "{} cannot be applied to {} and {}",
+                operator.symbol(),
+                left.names(),
+                right.names()
+            ))
+        }),
         (Operation::Cast(target), [only]) => cast(*target, *only),
         (Operation::Case, [first, ..]) => condition("WHEN", *first).map(|_| branches(types)),
         (Operation::CaseOf, [_, rest @ ..]) => {

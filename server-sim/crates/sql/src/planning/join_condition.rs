@@ -141,7 +141,10 @@ fn shifted(expression: &Expression) -> (&Expression, i128) {
         _ => None,
     };
     let Expression::Call {
-        operation: Operation::Arithmetic(operator) | Operation::DecimalArithmetic(operator),
+        operation:
+            Operation::Arithmetic(operator)
+            | Operation::DecimalArithmetic(operator)
+            | Operation::FloatArithmetic(operator),
         arguments,
         ..
     } = expression

@@ -5,7 +5,6 @@ use chrono::{DateTime, Utc};
 use hstreamdb::{Client, Codec as _, Offset, ReceivedRecord, Serde};
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use std::io;
 
 const AT: &str = "2026-02-01T04:30:00Z";
 
@@ -68,7 +67,6 @@ async fn append<T: Serialize + DeserializeOwned + 'static>(
 
 /// Takes arguments of the form `STREAM:MODEL`.
 pub(crate) async fn read(client: &Client, readings: &[String]) -> Result<()> {
-    tracing_subscriber::fmt().with_env_filter("hstreamdb::typed=warn").with_writer(io::stderr).init();
     for reading in readings {
         let (stream, model) = reading.split_once(':').context("expected STREAM:MODEL")?;
         let reader = client.stream_reader(stream).until(Offset::Latest).await?;

@@ -1,6 +1,7 @@
 //! Writes and relays the vectors with serde. `tests/values/README.md` describes the steps.
 
 mod changes;
+mod documents;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -75,7 +76,10 @@ async fn main() -> Result<()> {
     let client = Client::connect(&env::var("HSTREAM_URL")?).await?;
     let arguments: Vec<String> = env::args().skip(1).collect();
     let (step, readings) = arguments.split_first().context("expected a step")?;
+    let has = |word: &str| readings.iter().any(|argument| argument == word);
     match step.as_str() {
+        "documents" if has("write") => documents::write(&client, has("codec")).await?,
+        "documents" => documents::read(&client, has("codec")).await?,
         "changes" if readings.is_empty() => changes::write(&client).await?,
         "changes" => changes::read(&client, readings).await?,
         step => pass_vectors(&client, step).await?,

@@ -15,7 +15,7 @@ use super::json_fields::{Malformed, elements, members};
 use crate::airbyte::field_type::FieldType;
 use chrono::{DateTime, Datelike, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime};
 use hstream_records::labels;
-use hstreamdb_proto::label::SqlValue;
+use hstreamdb_proto::label::{self, SqlValue};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeSet, HashMap};
@@ -366,10 +366,10 @@ impl Type {
     fn declares_label(&self) -> bool {
         match self {
             Type::Array(of) => of.declares_label(),
-            Type::Object(columns) => columns.columns.iter().any(|(name, kind)| {
-                let label = |content| SqlValue::from_label(&Map::from_iter([(name.clone(), content)]));
-                label(json!("0")).or_else(|| label(json!({"base64": ""}))).is_some() || kind.declares_label()
-            }),
+            Type::Object(columns) => columns
+                .columns
+                .iter()
+                .any(|(name, kind)| label::name::ALL.contains(&name.as_str()) || kind.declares_label()),
             _ => false,
         }
     }

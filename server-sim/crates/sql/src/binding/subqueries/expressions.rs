@@ -77,6 +77,7 @@ pub(super) fn needs_any(expression: &Expression, columns: &[Expression]) -> bool
                 Operation::Compare(_)
                 | Operation::Arithmetic(_)
                 | Operation::DecimalArithmetic(_)
+                | Operation::FloatArithmetic(_)
                 | Operation::Cast(_)
                 | Operation::Not => true,
                 other => other.function().is_some_and(|function| !function.takes_null),

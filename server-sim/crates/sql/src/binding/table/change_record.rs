@@ -2,7 +2,7 @@
 
 use crate::logical::table::{TablePlan, field, partition_key, write_id};
 use crate::values::change::Fields;
-use crate::values::struct_codec::{self, nested};
+use crate::values::struct_codec::{self, Refused, nested};
 use crate::values::{Value, record};
 use chrono::{DateTime, Utc};
 use hstream_query::engine::Output;
@@ -35,7 +35,7 @@ pub(super) enum Change<'a> {
     Delete(&'a Deferred),
 }
 
-type Written = Result<(), serde_json::Error>;
+type Written = Result<(), Refused>;
 
 /// Encodes a change. The changes of one key have the same partition key.
 ///

@@ -90,6 +90,23 @@ fn group_keys_come_back_with_their_declared_types() {
 }
 
 #[test]
+fn a_float_column_gives_floats_for_whole_values_too() {
+    for (expression, result) in [
+        ("ratio * 2", 40),
+        ("id + ratio", 21),
+        ("ratio - 1.0", 19),
+        ("ratio / 4", 5),
+        ("-ratio", -20),
+        ("POWER(ratio, 2)", 400),
+    ] {
+        let records = [object(r#"{"id":1,"ratio":20}"#)];
+        let step = step(&format!("SELECT {expression} AS x FROM d"), &context(), &records);
+        let row = shown(step.results.last().unwrap());
+        assert!(row.ends_with(&format!(r#"{{"x":{{"$numberDouble":"{result}"}}}}"#)), "{expression}: {row}");
+    }
+}
+
+#[test]
 fn results_have_postgresql_s_types() {
     for (expression, expected) in [
         ("id / 2", "INTEGER"),

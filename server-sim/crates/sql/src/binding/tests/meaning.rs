@@ -240,7 +240,6 @@ fn parameters_stay_data() {
         ("SELECT $2 FROM s", "[1]", "no value was given for the parameter $2"),
         ("SELECT :nmae FROM s", r#"{"name": 1}"#, "did you mean name?"),
         ("SELECT '?' FROM s", "[1]", "1 parameter values were given, but the statement uses 0"),
-        ("SELECT ? FROM s", r#"[{"$date": "soon"}]"#, "not valid for its type label"),
         ("SELECT n FROM s", "7", "must be a JSON array or object"),
     ] {
         let error = with(text, parameters).unwrap_err();

@@ -144,7 +144,7 @@ fn check_shrinking(json: &str) -> Result<(), Fault> {
     if json::fields(json).nth(1).is_some() {
         json::fields(json).try_for_each(|(key, _)| check_key(&key))?;
     }
-    json::elements(json).try_for_each(check_shrinking)
+    json::elements(json).chain(json::fields(json).map(|(_, value)| value)).try_for_each(check_shrinking)
 }
 
 fn parsed<'a>(value: &Value<'a>, levels: i64) -> Outcome<'a> {

@@ -95,7 +95,8 @@ pub(super) static FUNCTIONS: &[Function] = &[
         .doc("x, y", "The remainder `x % y`, which has the sign of `x`.")
         .example("MOD(-7, 3)", "-1"),
     Function::new("POWER", &[NUMBER, NUMBER], NUMBER, |of| {
-        let exact = || of[0].as_integer()?.checked_pow(of[1].as_integer()?.try_into().ok()?);
+        let base = of[0].as_integer().filter(|_| !matches!(of[0], Value::Float(_)));
+        let exact = || base?.checked_pow(of[1].as_integer()?.try_into().ok()?);
         let exponent = number(&of[1])?;
         exact().map_or_else(|| float(of, |x| x.powf(exponent)), |power| Ok(Value::Integer(power)))
     })

@@ -51,7 +51,7 @@ pub(crate) static IS_FALSE: Function =
 pub(crate) static NEGATE: Function =
     Function::new("-", &[NUMBER.or(INTERVAL)], NUMBER.or(INTERVAL), |of| match &of[0] {
         Value::Interval(_) => Arithmetic::Multiply.apply(&of[0], &Value::Integer(-1)),
-        number if number.is_number() => Arithmetic::Subtract.apply(&Value::Integer(0), number),
+        number if number.is_number() => Arithmetic::Subtract.apply_to_floats(&Value::Integer(0), number),
         other => Err(other.type_error("a number")),
     });
 

@@ -67,6 +67,7 @@ impl Trend {
             (
                 Operation::Arithmetic(operator)
                 | Operation::DecimalArithmetic(operator)
+                | Operation::FloatArithmetic(operator)
                 | Operation::IntegerArithmetic(operator, _),
                 [left, right],
             ) => Trend::of_arithmetic(*operator, left, right),

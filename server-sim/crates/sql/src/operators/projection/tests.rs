@@ -114,11 +114,7 @@ fn failing_row_is_counted_and_does_not_affect_other_rows() {
                 Some(7),
                 "the payload is not a JSON object: expected ident at line 1 column 2"
             ),
-            (
-                "no JSON object",
-                Some(10),
-                "the payload is not a JSON object: invalid type: sequence, expected a JSON object at line 1 column 0"
-            ),
+            ("no JSON object", Some(10), "the payload is not a JSON object: it is JSON of another type"),
             ("WHERE failed", Some(6), "x (STRING) is not INTEGER, and cannot be compared"),
             ("NULL for a value that failed", Some(8), "SQRT: there is no result for -4"),
         ]

@@ -42,7 +42,7 @@ pub(crate) fn write_with_key(out: &mut Vec<u8>, record: &[u8], key: &str) {
 ///
 /// # Errors
 /// A value is nested too deep.
-pub(crate) fn of_fields(key: &str, fields: &[(String, Value<'_>)]) -> Result<Output, serde_json::Error> {
+pub(crate) fn of_fields(key: &str, fields: &[(String, Value<'_>)]) -> Result<Output, struct_codec::Refused> {
     let mut record = Vec::new();
     write(&mut record, key, |out| {
         fields.iter().try_for_each(|(name, value)| struct_codec::write_field(out, name, value))
@@ -54,7 +54,7 @@ pub(crate) fn of_fields(key: &str, fields: &[(String, Value<'_>)]) -> Result<Out
 ///
 /// # Errors
 /// It is nested too deep.
-pub(crate) fn of_object(json: &str) -> Result<Output, serde_json::Error> {
+pub(crate) fn of_object(json: &str) -> Result<Output, struct_codec::Refused> {
     let mut record = Vec::new();
     write(&mut record, "", |out| struct_codec::write_object_of_text(out, json.as_bytes()))?;
     Ok(Output { key: String::new(), record: record.into() })

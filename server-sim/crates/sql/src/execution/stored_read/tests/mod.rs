@@ -11,7 +11,7 @@ use crate::testing::{JSON, RAW, field_values, plain_members, record};
 use bytes::Bytes;
 use hstream_query::Engine as _;
 use hstream_query::engine::{Action, Context, Dialect, FiniteQuery, Query, Rows, SqlError};
-use hstreamdb_proto::structure::parse;
+use hstreamdb_proto::sql_value::struct_codec::struct_of;
 use prost::Message as _;
 
 /// 2023-11-14 22:13:20 UTC.
@@ -25,7 +25,7 @@ fn stream(objects: impl IntoIterator<Item = impl AsRef<str>>) -> Stream {
     let batches = (0..).zip(objects).map(|(index, json)| {
         let record = match index % 2 {
             0 => record(RAW, "k", json.as_ref().as_bytes()),
-            _ => record(JSON, "k", &parse(json.as_ref()).unwrap().encode_to_vec()),
+            _ => record(JSON, "k", &struct_of(json.as_ref()).unwrap().encode_to_vec()),
         };
         (START_MS + index * 1000, vec![record])
     });

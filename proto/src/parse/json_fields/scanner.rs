@@ -1,29 +1,18 @@
-//! Splits JSON text into tokens. It is the fast path for records whose names have no escapes.
-//!
-//! It accepts only valid JSON. `serde_json` reads rare values and the records that it refuses, and words the errors.
+//! Splits JSON text into tokens. It accepts only valid JSON, and leaves rare and skipped values to `serde_json`.
 
+use super::Nesting;
 use serde_json::value::RawValue;
 
 /// Integers with up to this many digits fit into an `i64`.
 const MAX_INTEGER_DIGITS: usize = 18;
 
-/// A double keeps the digits of a number with a point and at most this many characters.
-pub(super) const MAX_SHORT_FRACTION: usize = f64::DIGITS as usize + 1;
-
-/// Whether JSON is a number that may change as an integer or a double.
-pub(super) fn is_long_number(json: &str) -> bool {
-    json.starts_with(|first: char| first == '-' || first.is_ascii_digit())
-        && (json.len() > MAX_SHORT_FRACTION || json.contains(['e', 'E']))
-        && json.parse::<i64>().is_err()
-}
-
 /// A value, or the start of one.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Token<'a> {
+pub(crate) enum Token<'a> {
     Null,
     Boolean(bool),
     Integer(i64),
-    /// The text of a number with a fraction.
+    /// The text of a number with a fraction, or `-0`.
     Fraction(&'a [u8]),
     /// The content of a string that has no escapes. It is valid UTF-8.
     Text(&'a [u8]),
@@ -36,49 +25,55 @@ pub(super) enum Token<'a> {
 }
 
 /// Methods return `None` if they refuse the text.
-pub(super) struct Scanner<'a> {
+pub(crate) struct Scanner<'a> {
     unread: &'a [u8],
-    /// The reader of the tokens sets it if it has converted a number for which [`is_long_number`] holds.
-    pub(super) has_long_number: bool,
 }
 
 impl<'a> Scanner<'a> {
-    pub(super) fn new(json: &'a [u8]) -> Self {
-        Scanner { unread: json, has_long_number: false }
+    pub(crate) fn new(json: &'a [u8]) -> Self {
+        Scanner { unread: json }
     }
 
-    /// Reads a value, and returns its text.
-    pub(super) fn value_text(&mut self) -> Option<&'a [u8]> {
+    /// Reads a value, and returns its text. `json` is the text of this scanner.
+    #[inline]
+    pub(crate) fn value_in(&mut self, json: &'a str) -> Option<&'a str> {
         self.skip_spaces();
-        let start = self.unread;
+        let start = json.len() - self.unread.len();
         self.skip_value()?;
-        start.get(..start.len() - self.unread.len())
+        json.get(start..json.len() - self.unread.len())
     }
 
     /// Reads an object. `each` receives the name of each field, and must read its value.
     #[inline(always)]
-    pub(super) fn fields(&mut self, mut each: impl FnMut(&mut Self, &'a [u8]) -> Option<()>) -> Option<()> {
+    pub(crate) fn fields(&mut self, mut each: impl FnMut(&mut Self, &[u8]) -> Option<()>) -> Option<()> {
         self.list(*b"{}", |scanner| {
             scanner.expect(b'"')?;
-            let name = scanner.string()?;
+            let decoded;
+            let name = match scanner.string() {
+                Some(name) => name,
+                None => {
+                    decoded = scanner.escaped_string()?;
+                    decoded.as_bytes()
+                }
+            };
             scanner.expect(b':')?;
             each(scanner, name)
         })
     }
 
     /// Reads an array. `each` must read one value.
-    pub(super) fn elements(&mut self, each: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
+    pub(crate) fn elements(&mut self, each: impl FnMut(&mut Self) -> Option<()>) -> Option<()> {
         self.list(*b"[]", each)
     }
 
     /// Succeeds if only spaces remain.
-    pub(super) fn end(&mut self) -> Option<()> {
+    pub(crate) fn end(&mut self) -> Option<()> {
         self.skip_spaces();
         self.unread.is_empty().then_some(())
     }
 
     #[inline(always)]
-    pub(super) fn skip_value(&mut self) -> Option<()> {
+    pub(crate) fn skip_value(&mut self) -> Option<()> {
         match self.token()? {
             Token::Object | Token::Array => self.any_value().map(drop),
             _ => Some(()),
@@ -86,7 +81,7 @@ impl<'a> Scanner<'a> {
     }
 
     #[inline(always)]
-    pub(super) fn token(&mut self) -> Option<Token<'a>> {
+    pub(crate) fn token(&mut self) -> Option<Token<'a>> {
         self.skip_spaces();
         let start = self.unread;
         let (token, rest) = match start {
@@ -135,7 +130,7 @@ impl<'a> Scanner<'a> {
     }
 
     #[inline(always)]
-    fn expect(&mut self, byte: u8) -> Option<()> {
+    pub(crate) fn expect(&mut self, byte: u8) -> Option<()> {
         if self.unread.first() != Some(&byte) {
             self.skip_spaces();
         }
@@ -148,8 +143,22 @@ impl<'a> Scanner<'a> {
     fn string(&mut self) -> Option<&'a [u8]> {
         let (length, is_ascii) = plain_length(self.unread);
         let (text, [b'"', rest @ ..]) = self.unread.split_at_checked(length)? else { return None };
+        if !is_ascii {
+            std::str::from_utf8(text).ok()?;
+        }
         self.unread = rest;
-        (is_ascii || std::str::from_utf8(text).is_ok()).then_some(text)
+        Some(text)
+    }
+
+    /// Like [`Scanner::string`], for any string.
+    #[cold]
+    fn escaped_string(&mut self) -> Option<String> {
+        let mut nesting = Nesting::default();
+        nesting.read(b'"');
+        let end = self.unread.iter().position(|byte| nesting.read(*byte))?;
+        let (content, rest) = self.unread.split_at(end + 1);
+        self.unread = rest;
+        serde_json::from_slice(&[b"\"", content].concat()).ok()
     }
 
     /// Reads a number that has no exponent.
@@ -169,6 +178,7 @@ impl<'a> Scanner<'a> {
                 Some(self.digits()).filter(|(_, digits)| *digits > 0)?;
                 Token::Fraction(start.get(..start.len() - self.unread.len())?)
             }
+            _ if unsigned.is_some() && magnitude == 0 => Token::Fraction(b"-0"),
             _ => Token::Integer(if unsigned.is_some() { -magnitude } else { magnitude }),
         };
         (!matches!(self.unread, [b'e' | b'E', ..])).then_some(token)
