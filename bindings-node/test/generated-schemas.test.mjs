@@ -72,8 +72,8 @@ function generator(lib, below) {
     () => leaf(lib.instance(SqlDate), [new SqlDate('2024-02-29')]),
     () => leaf(lib.instance(SqlTime), [new SqlTime('13:00:00'), new SqlTime('23:59:59.999999')]),
     () => leaf(lib.instance(SqlInterval), [new SqlInterval('P1M2DT-1.5S')]),
-    () => leaf(lib.object({ $numberLong: lib.string() }), [{ $numberLong: '7' }, { $numberLong: 'x' }], true),
-    () => leaf(lib.record(lib.string()), [{ $timestamp: texts[6] }, { $numberDecimal: '1.0' }, {}], true),
+    () => leaf(lib.object({ $numberLong: lib.string() }), [{ $numberLong: '7.5' }, { $numberLong: 'x' }]),
+    () => leaf(lib.record(lib.string()), [{ $timestamp: 'soon' }, { $numberDecimal: 'x' }, {}]),
     ...(lib.coerce ? [() => leaf(lib.coerce.bigint(), integers), () => leaf(lib.coerce.date(), dates)] : []),
   ]
   const lossy = [
@@ -91,6 +91,7 @@ function generator(lib, below) {
         true,
       ),
     () => leaf(lib.unknown(), [...texts, ...integers, ...dates, new Set([1]), [undefined], { $numberLong: '7' }], true),
+    () => leaf(lib.record(lib.string()), [{ $timestamp: texts[6] }, { $numberDecimal: '1.0' }, {}], true),
     () => leaf(lib.object({ a: lib.number() }), [{ a: 1 }, { a: 1, secret: 'x' }], true),
     () => leaf(lib.number(), [1, NaN, Infinity, '1', null], true),
     ...(lib.codec

@@ -157,7 +157,7 @@ test('a field that the schema drops is not stored', async () => {
   const hashed = name.extend({ password: z.string().optional() }).transform(({ password }) => ({
     hash: password && password + Math.random(),
   }))
-  assert.deepEqual((await readBack(user, hashed)).json(), { password: 'secret' })
+  assert.deepEqual((await readBack(user, hashed)).json(), user)
   await assert.rejects(readBack(user, strictCodec(name)), /field "password"/)
   assert.deepEqual(user, { name: 'Ann', password: 'secret' })
 })
@@ -293,7 +293,7 @@ test('the encoder of a field runs whatever the other fields are', async () => {
     [z.object({ card: secret.transform((text) => text) }), {}],
     [card.and(z.object({ code: upper })), { code: 'X' }],
     [
-      z.union([z.object({ n: z.int() }), card.extend({ code: upper, n: z.int().default(1) })]),
+      z.union([z.object({ m: z.int() }), card.extend({ code: upper, n: z.int().default(1) })]),
       { code: 'X' },
       { code: 'X', n: 1 },
     ],

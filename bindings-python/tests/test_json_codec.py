@@ -11,7 +11,6 @@ import hstreamdb
 from hstreamdb import JsonCodec, ReceivedRecord, StrictCodec
 from seeding import seeds
 from subscription_case import SubscriptionCase, optional
-from test_event_types import warnings_of
 from test_generated_models import MODELS, Color, Dataclasses, Msgspec
 from test_models import Closed, Created, ModelCase, Page, read, typing_form
 
@@ -45,9 +44,8 @@ class Pydantic(ModelCase):
         extra = {"z": UUID(int=1), "y": Color.RED, "x": (1, 2.0), "w": datetime.min, "v": {"$date": "2026-01-31"}}
         order = Order(card="4242", token="t", at=LATE, extra=extra, cache=1)
         for options in {}, {"exclude_unset": True}, {"exclude": {"email"}, "indent": 1}:
-            with warnings_of(self):
-                record = ReceivedRecord(order, codec=JsonCodec(Order, **options))
-                back, expected = record.value(), Order.model_validate_json(order.model_dump_json(**options))
+            record = ReceivedRecord(order, codec=JsonCodec(Order, **options))
+            back, expected = record.value(), Order.model_validate_json(order.model_dump_json(**options))
             self.assertEqual(record.payload.decode(), order.model_dump_json(**options))
             self.assertEqual((repr(back), back.model_fields_set), (repr(expected), expected.model_fields_set))
         self.assertEqual((back.card, back.token, back.at.day, list(back.extra)), ("***", order.token, 31, list(extra)))

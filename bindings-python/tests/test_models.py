@@ -11,6 +11,7 @@ from uuid import UUID, uuid4
 
 import hstreamdb
 from hstreamdb import ReceivedRecord, StrictCodec
+from hstreamdb._native import HRecord
 from subscription_case import optional
 from test_structured import python_calls
 

@@ -153,7 +153,7 @@ class Inference(TableCase):
             (["2026-01-31T13:00:00", None], pa.string()),
             ([{"$timestamp": "2026-01-31 10:00:00"}, None], pa.string()),
             ([{"$date": "2026-01-31"}, None], pa.date32()),
-            ([{"$date": "2026-01-31T00:00:00Z"}, None], pa.string()),
+            ([{"$date": "2026-01-31T00:00:00Z"}, None], pa.struct([("$date", pa.string())])),
             ([{"$time": "13:00:00"}, None], pa.time64("us")),
             ([{"$interval": "P1D"}, None], pa.duration("us")),
             ([{"$interval": "P1D"}, {"$interval": "P1M"}], pa.month_day_nano_interval()),
