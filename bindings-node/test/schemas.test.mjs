@@ -154,6 +154,15 @@ test('a field that the schema drops is not stored', async () => {
   ]) {
     assert.deepEqual((await readBack(user, codec)).json(), { name: 'Ann' })
   }
+  class Account {
+    toJSON() {
+      return user
+    }
+  }
+  assert.deepEqual((await readBack({ toJSON: () => user }, name)).json(), { name: 'Ann' })
+  for (const owner of [new Account(), { toJSON: () => user }]) {
+    assert.deepEqual((await readBack({ owner }, z.object({ owner: name }))).json(), { owner: { name: 'Ann' } })
+  }
   const hashed = name.extend({ password: z.string().optional() }).transform(({ password }) => ({
     hash: password && password + Math.random(),
   }))

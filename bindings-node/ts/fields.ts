@@ -9,7 +9,7 @@ import { SqlText } from './sql-times.js'
 import { nativeLabelOf, storedBinary, storedInteger } from './stored-forms.js'
 import { encodeStruct } from './struct-encoder.js'
 import { withoutJsonForRow } from './to-json.js'
-import { describe, isFieldKey, isOpaque, isPlain, refuse } from './values.js'
+import { describe, isFieldKey, isOpaque, isPlain, isStoredAsJson, refuse } from './values.js'
 
 /** Exceeds the maximum depth of an HRecord, and ends the check of a cycle. */
 const MAX_DEPTH = 32
@@ -24,7 +24,8 @@ export interface Encoded {
 /** Encodes the JSON that a codec has made of a value. */
 export function encodeFields(stored: unknown): Encoded {
   if (!isPlain(stored)) {
-    throw refuse(`a typed record is stored as an object with fields or as bytes, not as ${describe(stored)}`)
+    const advice = isStoredAsJson(stored) ? '; pass the result of its toJSON' : ''
+    throw refuse(`a typed record is stored as an object with fields or as bytes, not as ${describe(stored)}${advice}`)
   }
   return { payload: encodeStruct(stored, true) ?? hrecordJson(stored, true), hrecord: true }
 }

@@ -187,3 +187,9 @@ export function summaryOf(error: unknown): string {
   const name = (error as Error | null | undefined)?.name
   return typeof name === 'string' ? `${name}: ${messageOf(error)}` : messageOf(error)
 }
+
+/** Whether an append stores the result of `toJSON`. It ignores the hidden method that rows have. */
+export function isStoredAsJson(value: unknown): value is { toJSON(): unknown } {
+  if (typeof (value as { toJSON?: unknown } | null | undefined)?.toJSON !== 'function') return false
+  return !isPlain(value) || Object.prototype.propertyIsEnumerable.call(value, 'toJSON')
+}

@@ -7,6 +7,7 @@ from decimal import Decimal
 from typing import Any, Dict, List, Optional, Sequence, Tuple, Union
 from uuid import UUID
 
+from hstreamdb import StrictCodec
 from subscription_case import optional
 from test_models import Closed, Created, ModelCase, one, read
 
@@ -101,7 +102,7 @@ class Advice(ModelCase):
             ),
         ]:
             with self.subTest(advice):
-                self.converted('field "x": .*' + advice, refused)
+                self.assert_refused('field "x": .*' + advice, refused, StrictCodec(type(refused)))
                 self.stored(accepted)
 
     def test_a_validator_that_expects_text(self):

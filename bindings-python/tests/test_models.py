@@ -98,12 +98,8 @@ class Dataclasses(ModelCase):
         self.stored(one(Union[List[Created], List[Refunded]])([Refunded(1, Decimal(5))]))
 
     def test_a_value_is_read_back_with_its_declared_type(self):
-        self.assertEqual(self.converted(r"Paid would .* Created; .*Created \| Paid", Paid(1, 5), Created), Created(1))
-        heir = make_dataclass("Heir", [], bases=(Closed,), frozen=True)
         for hint, value, back, message in [
-            (Created, Paid(1, 5), Created(1), "Paid would be read back as Created"),
-            (Union[Created, Closed], heir(1), Closed(1), "Heir would be read back as Closed"),
-            (Union[str, UUID], UUID(int=1), str(UUID(int=1)), "UUID would be read back as str"),
+            (Any, UUID(int=1), str(UUID(int=1)), "UUID would be read back as str"),
             (Any, (1, 2), [1, 2], "tuple would be read back as list"),
             (Any, Created(1), {"id": 1}, "Created would be read back as dict"),
             (float, 2**53 + 1, 2.0**53, "int would be read back as float"),
@@ -111,7 +107,13 @@ class Dataclasses(ModelCase):
             self.assertEqual(self.converted('field "x": .*' + message, one(hint)(value)).x, back)
 
     def test_a_value_that_is_unreadable_or_becomes_another_class_is_refused(self):
+        self.assert_refused(r"Paid would .* Created; .*Created \| Paid", Paid(1, 5), Created)
+        heir = make_dataclass("Heir", [], bases=(Closed,), frozen=True)
         for hint, value, message in [
+            (Created, Paid(1, 5), "Paid would be read back as Created"),
+            (Union[Created, Closed], heir(1), "Heir would be read back as Closed"),
+            (Union[str, UUID], UUID(int=1), "UUID would be read back as str"),
+            (Union[datetime, str], datetime(2026, 1, 31), "datetime would be read back as str"),
             (str, None, "expected str, got None"),
             (Any, {"$date": "2026-01-31"}, "type label"),
             (Decimal, {"$numberDecimal": "12.50"}, "type label"),
@@ -324,7 +326,8 @@ class Pydantic(ModelCase):
                 return "hash of " + value
 
         in_database = pydantic.create_model("UserInDb", __base__=User, password=(str, ...))
-        record = ReceivedRecord(in_database(name="Ann", password="secret"), codec=User)
+        self.assert_refused("make a User of it", in_database(name="Ann", password="secret"), User)
+        record = ReceivedRecord(User(name="Ann"))
         self.assertEqual(record.json(), {"name": "hash of Ann", "fee": {"$numberDecimal": "0.1"}})
 
     def test_a_secret_needs_a_serializer(self):
@@ -347,8 +350,8 @@ class Pydantic(ModelCase):
         class Box(pydantic.BaseModel, Generic[T]):
             items: List[T]
 
-        self.converted("Heir would be read back as First", heir(id=1, amount=5), first)
-        self.converted(r'field "items\[0\]": the Heir', Box[first](items=[heir(id=1, amount=5)]))
+        self.assert_refused("Heir would be read back as First", heir(id=1, amount=5), first)
+        self.assert_refused(r'field "items\[0\]": the Heir', Box[first](items=[heir(id=1, amount=5)]))
         stored = self.stored(Box[Union[first, second]](items=[first(id=1), second(id=2)]))
         self.assertEqual(stored, {"items": [{"id": 1}, {"id": 2, "type": "Second"}]})
         self.stored(Closed(1), pydantic.TypeAdapter(Union[Created, Closed]))
@@ -402,7 +405,7 @@ class Msgspec(ModelCase):
         heir = self.msgspec.defstruct("Heir", [("y", int)], bases=(base,))
         self.assert_refused(r"\$\.x", base(None))
         self.assert_refused('field "x": .*object', base(object()))
-        self.converted("Heir would be read back as Base", heir("a", 1), base)
+        self.assert_refused("Heir would be read back as Base", heir("a", 1), base)
 
     def test_generics(self):
         class Box(self.msgspec.Struct, Generic[T]):

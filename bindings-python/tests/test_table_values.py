@@ -147,6 +147,8 @@ class Inference(TableCase):
             ([1, 1.5], pa.float64()),
             ([{"$numberDouble": "NaN"}, 1], pa.float64()),
             ([1, {"$numberDecimal": "1.50"}], pa.decimal128(38, 2)),
+            ([0.125, {"$numberDecimal": "1.50"}], pa.decimal128(38, 18)),
+            ([{"$numberDecimal": "1.50"}, 0.125], pa.decimal128(38, 18)),
             ([None, None], pa.null()),
             ([instant, None], pa.timestamp("us", "UTC")),
             ([instant, nanos], pa.timestamp("ns", "UTC")),

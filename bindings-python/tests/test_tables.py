@@ -125,6 +125,17 @@ class Libraries(TableCase):
         from_arrow = getattr(pd.DataFrame, "from_arrow", lambda source: pa.table(source).to_pandas())
         pd.testing.assert_frame_equal(from_arrow(self.reader()), frame)
 
+    def test_pandas_keeps_large_integers_beside_nulls(self):
+        _, frames = library("pyarrow"), library("hstreamdb.frames")
+        large = 2**60 + 1
+        rows = [{"id": large, "ids": [large, None], "small": 1, "user": {"id": -large}}]
+        rows.append(dict.fromkeys(rows[0]))
+        self.new_stream(rows)
+        executed = self.client.execute(f"SELECT * FROM {self.stream}")
+        for frame in self.reader().to_pandas(), executed.to_pandas(), frames.rows_from_batches(self.reader()):
+            self.assertEqual(frame.to_dict("records")[0], rows[0])
+            self.assertEqual(frame["small"].dtype, "float64")
+
     def test_a_handler_reads_a_table(self):
         pa = library("pyarrow")
         self.new_stream(ROWS)

@@ -45,7 +45,9 @@ def _advice(value: Any, back: Any) -> str:
     if isinstance(value, datetime.datetime) and isinstance(back, datetime.datetime):
         return "round it to microseconds, or give it a time zone"
     if isinstance(value, type(back)):
-        return "declare the subclass, as in %s | %s" % (type(back).__name__, type(value).__name__)
+        return "declare the subclass, as in {0} | {1}, or make a {0} of it".format(
+            type(back).__name__, type(value).__name__
+        )
     return "declare its type, or convert it"
 
 

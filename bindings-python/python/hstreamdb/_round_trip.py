@@ -2,13 +2,13 @@
 
 from collections import OrderedDict
 from collections.abc import Mapping
-from typing import Any, Callable, Dict, Iterator, Optional, Tuple
+from typing import Any, Callable, Dict, Iterator, Optional, Set, Tuple
 
 from ._conversions import ABSENT, SEQUENCES, Conversions, are_equal, is_root_model
 from ._native import _native_values
 from ._numbers import float_finder, with_decimals
 from ._refusals import changed, converted_twice, unreadable
-from ._shapes import Convert, Either, Model, Shape, is_generated, within
+from ._shapes import Convert, Either, Model, Scalar, Shape, is_generated, within
 from ._unions import ESCAPED_TYPE, Members
 from ._validation import ValidationError
 
@@ -32,6 +32,8 @@ class RoundTrip:
         self._models = {each.cls: each for each in within(shape) if isinstance(each, Model) and each.cls is not dict}
         self._conversions = Conversions(self._models, field_name)
         self._trusts_equality = all(map(_compares_fields, self._models))
+        #: The classes that share a union with `str`.
+        self._beside_text = {cls for each in within(shape) for cls in _classes_beside_text(each)}
         #: For each member of a union, the field that can name it.
         self._type_fields: Dict[type, str] = {}
         for members in (Members(each) for each in within(shape) if isinstance(each, Either)):
@@ -44,8 +46,8 @@ class RoundTrip:
     ) -> Optional[Dict[str, Any]]:
         """Takes a value, its encoded fields, and those fields as a reader gets them.
 
-        Returns `None` to accept the fields, or revised fields to try. Raises `ValueError` if the reader would fail or
-        convert a part a second time, or with `is_strict`, unless it gets an equal value.
+        Returns `None` to accept the fields, or revised fields to try. Raises `ValueError` if the reader would fail, get
+        another type or convert a part a second time, or with `is_strict`, unless it gets an equal value.
         """
         error: Optional[Exception]
         try:
@@ -66,6 +68,9 @@ class RoundTrip:
         stored = _native_values(fields)
         if is_strict or back is ABSENT:
             raise error
+        for part, part_back, path in self._differences(value, back, ""):
+            if self._becomes_other_type(part, part_back):
+                raise changed(part, part_back, path)
         self._check_conversions(value, stored, back)
         return _Declared(with_decimals(stored, _native_values(self._encode(back)))) if has_floats else None
 
@@ -118,17 +123,27 @@ class RoundTrip:
 
     def _difference(self, value: Any, back: Any, path: str) -> Optional[ValidationError]:
         """Returns the error for the first part of `value` that is not equal in `back`."""
-        if self._trusts_equality and are_equal(value, back):
-            return None
-        if back is ABSENT:
-            return ValidationError("it would not be read back; declare it, or leave it out", path)
-        if not self._have_same_layout(value, back):
-            return None if are_equal(value, back) and type(value) not in self._models else changed(value, back, path)
-        for step, part, part_back in self._parts(value, back):
-            error = self._difference(part, part_back, path + step)
-            if error is not None:
-                return error
+        for part, part_back, place in self._differences(value, back, path):
+            if part_back is ABSENT:
+                return ValidationError("it would not be read back; declare it, or leave it out", place)
+            return changed(part, part_back, place)
         return None
+
+    def _differences(self, value: Any, back: Any, path: str) -> Iterator[Tuple[Any, Any, str]]:
+        """Yields the innermost parts that differ, with their paths."""
+        if self._trusts_equality and are_equal(value, back):
+            return
+        if back is not ABSENT and self._have_same_layout(value, back):
+            for step, part, part_back in self._parts(value, back):
+                yield from self._differences(part, part_back, path + step)
+        elif back is ABSENT or type(value) in self._models or not are_equal(value, back):
+            yield value, back, path
+
+    def _becomes_other_type(self, value: Any, back: Any) -> bool:
+        """Whether a subclass is read as its base, or a member of a union as the member `str`."""
+        if type(back) is str:
+            return type(value) in self._beside_text
+        return type(back) in self._models and type(value) is not type(back) and isinstance(value, type(back))
 
     def _have_same_layout(self, value: Any, back: Any) -> bool:
         """Whether the values are equal if all their parts are."""
@@ -190,6 +205,12 @@ class RoundTrip:
             ]
         changes = {name: self._with_names(part, part_back, fields[name]) for name, part, part_back in parts}
         return encoded if all(change is fields[name] for name, change in changes.items()) else {**fields, **changes}
+
+
+def _classes_beside_text(shape: Shape) -> Set[type]:
+    members = shape.members if isinstance(shape, Either) else ()
+    classes = {member.cls for member in members if isinstance(member, Scalar)}
+    return classes - {str} if str in classes else set()
 
 
 def _compares_fields(cls: Any) -> bool:

@@ -4,6 +4,8 @@ import asyncio
 import importlib
 from typing import Any
 
+from ._pandas import frame_of_table
+
 
 async def append_table(append: Any, table: Any) -> Any:
     """Runs the append in the loop's executor, because reading an Arrow stream blocks."""
@@ -20,7 +22,7 @@ def read_frame(source: Any) -> Any:
         open_stream = importlib.import_module("pyarrow").RecordBatchReader.from_stream
     except (ImportError, AttributeError) as error:
         raise ImportError("to_pandas needs two packages: pip install pandas 'pyarrow>=15'") from error
-    frame = open_stream(source).read_pandas()
+    frame = frame_of_table(open_stream(source).read_all())
     # An empty Arrow stream has this column only because DuckDB needs one.
     is_placeholder = frame.empty and list(frame.columns) == ["@id"] and not getattr(source, "columns", None)
     return frame[[]] if is_placeholder else frame

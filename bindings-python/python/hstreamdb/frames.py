@@ -5,6 +5,7 @@ from typing import Any, Dict, Iterable, List, Union
 import pandas as pd
 
 from ._native import ReceivedBatch
+from ._pandas import frame_of_rows
 from .record_id import RecordId
 
 __all__ = ["from_batches", "rows_from_batches"]
@@ -48,7 +49,8 @@ def rows_from_batches(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) ->
     Raises `CodecError` if a batch cannot be decoded.
     """
     rows = [value for batch in _each(batches) for value in batch.values() if isinstance(value, dict)]
-    return pd.DataFrame.from_records(rows)
+    frame: pd.DataFrame = frame_of_rows(rows)
+    return frame
 
 
 def _each(batches: Union[ReceivedBatch, Iterable[ReceivedBatch]]) -> Iterable[ReceivedBatch]:

@@ -1,8 +1,8 @@
 """The result of `execute`."""
 
-import importlib
 from typing import Any, Iterable, List, Optional, TypeVar
 
+from ._pandas import frame_of_rows
 from .reports import QueryWarning
 
 Row = TypeVar("Row")
@@ -45,4 +45,4 @@ class QueryResult(List[Row]):
         """
         if self and not isinstance(self[0], dict):
             raise TypeError("to_pandas needs rows that are dicts; call execute without a codec")
-        return importlib.import_module("pandas").DataFrame(list(self), columns=self.columns or None)
+        return frame_of_rows(list(self), self.columns or None)

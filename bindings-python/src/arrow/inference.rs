@@ -19,6 +19,9 @@ use hstreamdb::{
 /// Maximum number of inferred fields at all levels. Objects whose names are data would each add columns.
 const MAX_FIELDS: usize = 2000;
 
+/// The type of floats that share a column with decimals.
+const FLOAT_AS_DECIMAL: DataType = DataType::Decimal128(DECIMAL128_MAX_PRECISION, 18);
+
 /// The fields of the records so far.
 #[derive(Debug, Default)]
 pub struct Inference {
@@ -159,7 +162,12 @@ impl Shape {
                 });
             }
             (Shape::Scalar(data_type, noun), _) => {
-                let other = scalar_type(value);
+                let mut other = scalar_type(value);
+                match (&*data_type, &other) {
+                    (DataType::Float64, DataType::Decimal128(..)) => *data_type = FLOAT_AS_DECIMAL,
+                    (DataType::Decimal128(..), DataType::Float64) => other = FLOAT_AS_DECIMAL,
+                    _ => {}
+                }
                 if *data_type == other || holds(data_type, &other) {
                     return Ok(());
                 }
