@@ -16,7 +16,7 @@ hserver:
   # Port for PostgreSQL clients. Default: none.
   postgres-port: 6573
   postgres-address: 127.0.0.1
-  # Accept PostgreSQL clients on other machines without TLS.
+  # Accept PostgreSQL clients on other machines without TLS although there are TLS files. Needs insecure.
   postgres-allow-plaintext: false
   # Address advertised to clients. Default: the bind address.
   advertised-address: hstream.example.com
@@ -25,7 +25,7 @@ hserver:
     public:
       - address: public.example.com
         port: 6580
-  # Protocol of each listener key: plaintext (the default) or tls.
+  # Protocol of each listener key: tls or plaintext. Default: tls if there are TLS files.
   listeners-security-protocol-map: "public:tls"
   # Maximum size of an encoded batch in bytes, at most 8388608.
   max-record-size: 1048576
@@ -47,7 +47,9 @@ hserver:
     - aHN0cmVhbTpoc3RyZWFt
   # A file with more tokens, one per line, or a folder of such files. Reloaded when it changes.
   #  token-path: /etc/hstream/tokens
-  # TLS on the main listener and the HTTP port. The key and certificates are reloaded when they change.
+  # Serve other machines without tokens, TLS or a gossip key. Only for a network that you trust.
+  insecure: false
+  # TLS on the main listener and the HTTP port. Default: true if there are TLS files. They are reloaded when they change.
   enable-tls: true
   tls-key-path: /etc/hstream/server.key
   tls-cert-path: /etc/hstream/server.pem

@@ -5,7 +5,6 @@
 x-postgres: &postgres
   HSTREAM_POSTGRES_PORT: "6573"
   HSTREAM_POSTGRES_ADDRESS: 0.0.0.0
-  HSTREAM_POSTGRES_ALLOW_PLAINTEXT: "true"
 
 services:
   hstream-1:

@@ -4,7 +4,7 @@
 #   hstream --service-url hstream://127.0.0.1:6570,127.0.0.1:6580,127.0.0.1:6590 …
 #
 # On one machine, this survives the loss of any peer, any node, or one of each. To survive the loss of a machine, run one peer and
-# one node on each of three machines.
+# one node on each of three machines. The nodes have no tokens and no TLS, and their ports are published only on 127.0.0.1.
 name: hstream-jetstream
 
 x-nats: &nats
@@ -71,6 +71,7 @@ services:
       - --server-id=1
       - --bind-address=0.0.0.0
       - --http-address=0.0.0.0
+      - --insecure
       - --port=16570
       - --internal-port=6571
       - --advertised-address=hstream-1
@@ -86,6 +87,7 @@ services:
       - --server-id=2
       - --bind-address=0.0.0.0
       - --http-address=0.0.0.0
+      - --insecure
       - --port=16570
       - --internal-port=6571
       - --advertised-address=hstream-2
@@ -101,6 +103,7 @@ services:
       - --server-id=3
       - --bind-address=0.0.0.0
       - --http-address=0.0.0.0
+      - --insecure
       - --port=16570
       - --internal-port=6571
       - --advertised-address=hstream-3

@@ -256,6 +256,21 @@ def test_optional_server_settings_get_into_the_configuration() -> None:
     assert not optional & set(server({})), "nodes of an earlier release do not know the keys"
 
 
+def test_only_a_release_without_tokens_or_tls_starts_its_nodes_as_insecure() -> None:
+    tokens, tls = {"tokens": {"secret": "t"}}, {"tls": {"secret": "s"}}
+    plaintext = {"postgres": {"enabled": True, "allowPlaintext": True}}
+    for values, is_insecure in [
+        ({}, True),
+        (tokens, True),
+        (tls, True),
+        ({**tokens, **tls, **plaintext}, True),
+        ({**tokens, **tls}, False),
+        ({"tls": {"secret": "s", "clientCertificates": True}}, False),
+    ]:
+        (container,) = Release(values).find("StatefulSet", "hstream")["spec"]["template"]["spec"]["containers"]
+        assert ({"name": "HSTREAM_INSECURE", "value": "true"} in container["env"]) == is_insecure, values
+
+
 def test_the_postgres_port_is_reachable_through_the_service_and_the_network_policy() -> None:
     release = Release({"postgres": {"enabled": True, "allowPlaintext": True}, "networkPolicy": {"enabled": True}})
     server = json.loads(release.find("ConfigMap", "hstream")["data"]["config.yaml"])["hserver"]

@@ -95,6 +95,7 @@ section! {
         sql_dialect: u32,
         tokens: Vec<Token>,
         token_path: PathBuf,
+        insecure: bool,
         enable_tls: bool,
         tls_key_path: PathBuf,
         tls_cert_path: PathBuf,

@@ -102,7 +102,7 @@ pub struct Arguments {
     /// Address to listen on for PostgreSQL clients [default: 127.0.0.1]
     #[arg(long, value_name = "ADDRESS", env = "HSTREAM_POSTGRES_ADDRESS")]
     pub(super) postgres_address: Option<IpAddr>,
-    /// Accept PostgreSQL clients on other machines without TLS; their tokens are then sent unencrypted
+    /// Accept PostgreSQL clients on other machines without TLS although there are TLS files; needs --insecure
     #[arg(long, env = "HSTREAM_POSTGRES_ALLOW_PLAINTEXT", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) postgres_allow_plaintext: Option<bool>,
     /// Host name or address advertised to clients; set it if you bind to 0.0.0.0 [default: the bind address]
@@ -111,7 +111,7 @@ pub struct Arguments {
     /// Additional listeners; a client of one is given the addresses with the same key
     #[arg(long, value_name = "KEY:hstream://HOST:PORT,...")]
     pub(super) advertised_listeners: Option<String>,
-    /// Protocol of each additional listener [default: plaintext]
+    /// Protocol of each additional listener [default: tls if there are TLS files]
     #[arg(long, value_name = "KEY:plaintext|tls,...")]
     pub(super) listeners_security_protocol_map: Option<String>,
     /// Data directory, created if missing [default: hstream-data]
@@ -174,7 +174,10 @@ pub struct Arguments {
     /// File with more tokens, one per line, or a folder of such files; reloaded when it changes
     #[arg(long, value_name = "PATH", env = "HSTREAM_TOKEN_PATH")]
     pub(super) token_path: Option<PathBuf>,
-    /// Use TLS on the main listener
+    /// Serve other machines without tokens, TLS or a gossip key; only for a network that you trust
+    #[arg(long, env = "HSTREAM_INSECURE", num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
+    pub(super) insecure: Option<bool>,
+    /// Use TLS on the main listener and the HTTP port [default: true if there are TLS files]
     #[arg(long, num_args = 0..=1, default_missing_value = "true", value_parser = BoolishValueParser::new())]
     pub(super) enable_tls: Option<bool>,
     /// PEM file with the private key; all three TLS files are reloaded when they change

@@ -9,6 +9,7 @@ mod flags;
 mod http;
 mod internal_tls;
 mod memory;
+mod protection;
 mod secret;
 mod store;
 mod test_server;
@@ -121,8 +122,17 @@ impl Arguments {
             None if Path::new(DEFAULT_FILE).exists() => File::read(Path::new(DEFAULT_FILE))?,
             None => File::default(),
         };
-        let process = self.process(&file)?;
-        Ok((self.over(file)?, process))
+        let is_insecure = self.insecure.or(file.hserver.insecure).unwrap_or_default();
+        let serves = self.command.is_none();
+        let mut process = self.process(&file)?;
+        let settings = self.over(file)?;
+        if serves && !is_insecure {
+            protection::check(&settings.node, process.postgres)?;
+        }
+        if let Some(postgres) = &mut process.postgres {
+            postgres.allows_plaintext |= is_insecure && settings.node.tls.is_none();
+        }
+        Ok((settings, process))
     }
 
     fn process(&self, file: &File) -> Result<ProcessSettings, String> {
@@ -201,18 +211,10 @@ impl Arguments {
         warnings.extend(stores.iter().map(|name| foreign_store(name, store.is_some())));
         warnings.extend(self.storage_warnings(nodes, &cluster, store.is_some()));
 
-        let extra_listeners = self.extra_listeners(&mut server)?;
+        let tls = self.tls_files(&mut server)?;
+        let enable_tls = self.enable_tls.or(server.enable_tls).unwrap_or(tls.is_some());
+        let extra_listeners = self.extra_listeners(&mut server, tls.is_some())?;
         check_internal_port(&cluster, internal_port, port, &extra_listeners)?;
-
-        let key = self.tls_key_path.take().or(server.tls_key_path.take());
-        let certificate = self.tls_cert_path.take().or(server.tls_cert_path.take());
-        let client_authorities = self.tls_ca_path.take().or(server.tls_ca_path.take());
-        let enable_tls = self.enable_tls.or(server.enable_tls).unwrap_or_default();
-        let has_authorities = client_authorities.is_some();
-        let tls = match (key, certificate) {
-            (Some(key), Some(certificate)) => Some(TlsFiles { key, certificate, client_authorities }),
-            _ => None,
-        };
 
         let (max_record_size, limits) = self.limits(&server, default.max_record_size, default.limits)?;
         let sql = with_dialect(default.sql, self.sql_dialect.or(server.sql_dialect))?;
@@ -226,20 +228,15 @@ impl Arguments {
         let log = self.log(&mut server)?;
         let tokens = if self.tokens.is_empty() { server.tokens.unwrap_or_default() } else { self.tokens };
         let token_path = self.token_path.or(server.token_path);
-        if has_authorities
+        if tls.as_ref().is_some_and(|files| files.client_authorities.is_some())
             && tokens.is_empty()
             && token_path.is_none()
             && let Some(open) = without_certificates(enable_tls, &extra_listeners)
         {
             warnings.push(format!(
                 "--tls-ca-path: CLIENTS WITHOUT A CERTIFICATE MAY READ, WRITE AND DELETE EVERYTHING through {open}. Only listeners with \
-                 TLS ask for one: set --enable-tls for the main listener and --listeners-security-protocol-map for others, or set tokens"
+                 TLS ask for one: remove the settings that allow plaintext, or set tokens"
             ));
-        }
-        if tls.is_some() && !enable_tls && !extra_listeners.iter().any(|listener| listener.tls) {
-            warnings.push(
-                "--tls-key-path and --tls-cert-path: NO LISTENER USES TLS; set --enable-tls".to_owned(),
-            );
         }
         let tokens = tokens.into_iter().map(Token::reveal);
         let tokens = match token_path {
@@ -314,13 +311,30 @@ impl Arguments {
         warnings
     }
 
-    fn extra_listeners(&mut self, server: &mut Server) -> Result<Vec<ExtraListener>, String> {
+    fn tls_files(&mut self, server: &mut Server) -> Result<Option<TlsFiles>, String> {
+        let key = self.tls_key_path.take().or(server.tls_key_path.take());
+        let certificate = self.tls_cert_path.take().or(server.tls_cert_path.take());
+        let client_authorities = self.tls_ca_path.take().or(server.tls_ca_path.take());
+        match (key, certificate, client_authorities) {
+            (Some(key), Some(certificate), client_authorities) => {
+                Ok(Some(TlsFiles { key, certificate, client_authorities }))
+            }
+            (None, None, None) => Ok(None),
+            _ => Err("TLS needs both --tls-key-path and --tls-cert-path; set both, or remove all TLS files"
+                .to_owned()),
+        }
+    }
+
+    fn extra_listeners(&mut self, server: &mut Server, has_tls: bool) -> Result<Vec<ExtraListener>, String> {
         let mut extra_listeners = match &self.advertised_listeners {
             Some(text) => {
                 parse_listeners(text).map_err(|error| format!("--advertised-listeners: {error}"))?
             }
             None => server.listeners().map_err(|error| format!("advertised-listeners: {error}"))?,
         };
+        for listener in &mut extra_listeners {
+            listener.tls = has_tls;
+        }
         let protocols =
             self.listeners_security_protocol_map.take().or(server.listeners_security_protocol_map.take());
         apply_protocols(&mut extra_listeners, protocols.as_deref().unwrap_or_default())

@@ -386,32 +386,35 @@ fn upstream_file_is_accepted_and_its_tls_keys_are_refused_with_a_hint() {
 }
 
 #[test]
-fn unused_certificate_causes_a_warning() {
-    let warnings = |more: &[&str]| {
+fn tls_files_turn_tls_on_unless_plaintext_is_named() {
+    let protocols = |more: &[&str]| {
         let tls = ["--tls-key-path=k", "--tls-cert-path=c", "--advertised-listeners=in:hstream://h:1"];
-        settle(&[&tls, more].concat(), "").unwrap().warnings.join("\n")
+        let node = settle(&[&tls, more].concat(), "").unwrap().node;
+        (node.enable_tls, node.extra_listeners[0].tls)
     };
-    assert!(warnings(&[]).contains("NO LISTENER USES TLS"));
-    assert_eq!(warnings(&["--enable-tls"]), "");
-    assert_eq!(warnings(&["--listeners-security-protocol-map=in:tls"]), "");
+    assert_eq!(protocols(&[]), (true, true));
+    assert_eq!(protocols(&["--enable-tls=false"]), (false, true));
+    assert_eq!(protocols(&["--listeners-security-protocol-map=in:plaintext"]), (true, false));
+    for part in ["--tls-key-path=k", "--tls-cert-path=c", "--tls-ca-path=a"] {
+        assert!(settle(&[part], "").unwrap_err().contains("TLS needs both"), "{part}");
+    }
 }
 
 #[test]
-fn listener_that_bypasses_client_certificates_causes_a_warning() {
+fn local_listener_that_bypasses_client_certificates_causes_a_warning() {
     let warnings = |more: &[&str]| {
         let tls = ["--tls-key-path=k", "--tls-cert-path=c", "--advertised-listeners=in:hstream://h:1"];
-        settle(&[&tls, more].concat(), "").unwrap().warnings
+        settle(&[&tls, &["--tls-ca-path=a"][..], more].concat(), "").unwrap().warnings
     };
-    let authority = ["--tls-ca-path=a", "--enable-tls"];
-    let [warning] = &warnings(&authority)[..] else { panic!("one warning") };
+    let plaintext = "--listeners-security-protocol-map=in:plaintext";
+    let [warning] = &warnings(&[plaintext])[..] else { panic!("one warning") };
     assert!(
         warning.contains("WITHOUT A CERTIFICATE") && warning.contains("through in:hstream://h:1."),
         "{warning}"
     );
-    assert_eq!(warnings(&[&authority[..], &["--listeners-security-protocol-map=in:tls"]].concat()).len(), 0);
-    assert_eq!(warnings(&[&authority[..], &["--token=t"]].concat()).len(), 0);
-    assert_eq!(warnings(&["--enable-tls"]).len(), 0, "no client needs one");
-    assert!(warnings(&["--tls-ca-path=a"])[0].contains("through the main listener and the HTTP port, in:"));
+    assert_eq!(warnings(&[]).len(), 0);
+    assert_eq!(warnings(&[plaintext, "--token=t"]).len(), 0);
+    assert!(warnings(&["--enable-tls=false"])[0].contains("through the main listener and the HTTP port."));
 }
 
 #[test]

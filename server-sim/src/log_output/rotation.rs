@@ -3,7 +3,7 @@
 use crate::config::LogFile;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::PathBuf;
 
 #[derive(Debug)]
@@ -19,7 +19,8 @@ impl RotatingFile {
         if let Some(folder) = settings.path.parent().filter(|folder| !folder.as_os_str().is_empty()) {
             fs::create_dir_all(folder)?;
         }
-        let file = OpenOptions::new().create(true).append(true).open(&settings.path)?;
+        // Audit lines quote the literals of statements.
+        let file = OpenOptions::new().create(true).append(true).mode(0o600).open(&settings.path)?;
         let bytes = file.metadata()?.len();
         Ok(RotatingFile { settings: settings.clone(), file, bytes })
     }
@@ -99,6 +100,7 @@ mod tests {
         assert_eq!(content(&settings, ".1").as_deref(), Some("a line longer than a file\n"));
         assert_eq!(content(&settings, ".2").as_deref(), Some("four\n"));
         assert_eq!(content(&settings, ".3"), None);
+        assert_eq!(fs::metadata(&settings.path).unwrap().mode() & 0o777, 0o600);
         drop(log);
         let mut log = RotatingFile::open(&settings).unwrap();
         log.write_all(b"7\n").unwrap();

@@ -121,7 +121,7 @@ mod tests {
     use clap::Parser as _;
 
     fn config(flags: &str) -> Result<NodeConfig, String> {
-        let words = ["hstream-server"].into_iter().chain(flags.split_whitespace());
+        let words = ["hstream-server", "--insecure=true"].into_iter().chain(flags.split_whitespace());
         Ok(Arguments::try_parse_from(words).map_err(|error| error.to_string())?.settle()?.node)
     }
 

@@ -71,7 +71,7 @@ impl Admission {
         } else {
             (
                 "connections from other machines need TLS, which this server does not offer",
-                "Start the server with --enable-tls, or on a trusted network with --postgres-allow-plaintext.",
+                "Give the server TLS, or on a trusted network --postgres-allow-plaintext.",
             )
         };
         Err(Error::new(code::INVALID_AUTHORIZATION_SPECIFICATION, message).with_hint(hint))

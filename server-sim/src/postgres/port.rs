@@ -74,14 +74,10 @@ impl PostgresPort {
         stop: CancellationToken,
     ) -> PostgresPort {
         let PostgresSocket { socket, listen, tls, verifies_clients } = socket;
-        let PostgresListen { address, allows_plaintext, .. } = listen;
+        let allows_plaintext = listen.allows_plaintext;
         if allows_plaintext && verifies_clients {
             tracing::warn!(
                 "--postgres-allow-plaintext is IGNORED, because --tls-ca-path requires a client certificate"
-            );
-        } else if !allows_plaintext && tls.is_none() && !address.ip().is_loopback() {
-            tracing::warn!(
-                "the PostgreSQL port REFUSES CLIENTS ON OTHER MACHINES; set --enable-tls or --postgres-allow-plaintext"
             );
         }
         let admission = Admission {

@@ -184,11 +184,10 @@ async fn tls_url_for_a_plain_text_server_is_refused() {
 }
 
 #[test]
-fn tls_files_with_a_plain_text_connection_cause_a_warning() {
+fn tls_files_refuse_a_plain_text_connection() {
     let authority = Authority::new();
     let encrypting = authority.servers("127.0.0.1", false);
-    for (name, nats, is_plain) in [("plain", nats(), true), ("encrypted", &encrypting, false)] {
-        let log = authority.path(&format!("{name}.log"));
+    for (name, nats, starts) in [("plain", nats(), false), ("encrypted", &encrypting, true)] {
         let options = ServerOptions {
             binary: env!("CARGO_BIN_EXE_hstream-server").into(),
             store: Store::At(format!("nats://127.0.0.1:{}/{}", nats.port(0), namespace())),
@@ -196,12 +195,10 @@ fn tls_files_with_a_plain_text_connection_cause_a_warning() {
                 format!("--store-tls-ca-path={}", authority.path("ca.pem").display()),
                 "--max-record-size=65536".to_owned(),
             ],
-            log: Some(log.clone()),
             ..ServerOptions::new(authority.path(name))
         };
-        ServerProcess::start(&options).unwrap().stop().unwrap();
-        let text = std::fs::read_to_string(log).unwrap();
-        assert_eq!(text.contains("is NOT ENCRYPTED, although --store-tls-ca-path"), is_plain, "{text}");
+        let stopped = ServerProcess::start(&options).map(|server| server.stop().unwrap());
+        assert_eq!(stopped.is_ok(), starts, "{name}: {stopped:?}");
     }
 }
 

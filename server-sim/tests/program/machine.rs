@@ -139,7 +139,7 @@ async fn assert_certificate_is_reported(days_left: i64, words: &str, level: &str
     // Only the extra listener has TLS, so the HTTP port has none.
     let flags = "--port 0 --http-port 0 --data-dir data --file-log-path log --log-format json \
                  --tls-key-path key --tls-cert-path certificate \
-                 --advertised-listeners secure:hstream://localhost:0 --listeners-security-protocol-map secure:tls";
+                 --advertised-listeners secure:hstream://localhost:0 --enable-tls false";
     let _server = Killed(after("true", &flags.split(' ').collect::<Vec<_>>(), dir.path()).spawn().unwrap());
     logged(&dir.path().join("log"), "Cluster is ready!").await;
     let log = logged(&dir.path().join("log"), &format!("--tls-cert-path {words}")).await;

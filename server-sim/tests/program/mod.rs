@@ -427,7 +427,7 @@ mod command_line {
         let seed = format!("127.0.0.1:{}", hstream_testkit::free_port());
         let mut command = Command::new(BINARY);
         command
-            .args(["--port", "0", "--internal-port", "0", "--bind-address", "0.0.0.0"])
+            .args(["--port", "0", "--internal-port", "0", "--bind-address", "0.0.0.0", "--insecure"])
             .args(["--seed-nodes", &seed, "--advertised-address", &name, "--file-log-path"])
             .arg(&log);
         let _child = Killed(command.current_dir(dir.path()).stdin(Stdio::null()).spawn().unwrap());

@@ -170,6 +170,8 @@ fn a_conversion_allocates_only_its_result() {
     let reading = Reading { sensor: 7, celsius: 21.5, position: [1, -2] };
     let payload = from_serialize(&reading).unwrap();
     let text = to_json(&payload, false).unwrap();
+    // The first call of each kind allocates the thread's buffers.
+    from_json(&text).unwrap();
     assert_eq!(allocations::count(|| from_serialize(&reading).unwrap()), (payload.clone(), 1));
     assert_eq!(allocations::count(|| from_json(&text).unwrap()), (payload.clone(), 1));
     assert_eq!(allocations::count(|| to_json(&payload, false).unwrap()), (text, 1));

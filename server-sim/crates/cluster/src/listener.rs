@@ -84,7 +84,7 @@ pub fn parse_listeners(text: &str) -> Result<Vec<ExtraListener>, String> {
     entries(text).map(str::parse).collect()
 }
 
-/// Applies `key:plaintext,key2:tls` to the listeners. Unlisted keys stay plaintext.
+/// Applies `key:plaintext,key2:tls` to the listeners. Unlisted keys keep their protocol.
 ///
 /// # Errors
 /// A message that names the invalid entry: an unknown or repeated key, or an unknown protocol.

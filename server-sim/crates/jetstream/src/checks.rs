@@ -29,14 +29,6 @@ pub(super) async fn check(connection: &Connection, options: &JetStreamOptions) -
             info.version
         );
     }
-    let has_tls_files = options.tls_ca.is_some() || options.tls_identity.is_some();
-    if has_tls_files && !options.url.tls() && !info.tls_required {
-        tracing::warn!(
-            "the connection to the NATS server {} is NOT ENCRYPTED, although --store-tls-ca-path or --store-tls-cert-path is \
-             set; enable TLS on the NATS servers, and begin the store's address with tls://",
-            server()
-        );
-    }
     let needed = options.max_batch_bytes.saturating_add(FRAME_OVERHEAD);
     // Boxed, because a TLS handshake would enlarge the future of every caller that opens a store.
     if let Some(limit) = Box::pin(payload_limit::of_account(options)).await {

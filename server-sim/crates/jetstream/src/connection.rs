@@ -271,7 +271,7 @@ async fn dial(
     let outage_to_log = outage.clone();
     let mut connect = login
         .name(format!("hstream-server {}", what_for.name()))
-        .require_tls(url.tls())
+        .require_tls(options.requires_tls())
         .ping_interval(PING_INTERVAL)
         .connection_timeout(SERVER_CONNECT_TIMEOUT)
         .max_reconnects(None)

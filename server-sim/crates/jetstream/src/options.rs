@@ -57,4 +57,9 @@ impl JetStreamOptions {
             max_batch_bytes: 1 << 20,
         }
     }
+
+    /// Whether a connection without TLS is refused, even if the NATS server would accept it.
+    pub(crate) fn requires_tls(&self) -> bool {
+        self.url.tls() || self.tls_ca.is_some() || self.tls_identity.is_some()
+    }
 }

@@ -46,7 +46,7 @@ pub(crate) async fn ask(options: &JetStreamOptions, host: &str, port: u16) -> Re
     let greeting = read_line(&mut socket).await?;
     let server: ServerInfo = serde_json::from_str(greeting.strip_prefix("INFO").ok_or("no INFO")?)?;
     let login = login(options, &server)?;
-    let limit = if options.url.tls() || server.tls_required {
+    let limit = if options.requires_tls() || server.tls_required {
         let name = ServerName::try_from(host.to_owned())?;
         let socket = tls(options)?.connect(name, socket.into_inner()).await?;
         limit_after(&login, BufReader::new(socket)).await?

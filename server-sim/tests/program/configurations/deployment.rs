@@ -147,9 +147,11 @@ impl Server {
         let host = settings.get("bind-address").unwrap_or_else(|| "127.0.0.1".to_owned());
         let url = |tls: bool, port: &str| format!("hstream{}://{host}:{port}", if tls { "s" } else { "" });
         let protocols = settings.get("listeners-security-protocol-map").unwrap_or_default();
-        let mut urls = vec![url(settings.has("enable-tls"), &settings.get("port").unwrap())];
+        let has_tls = settings.has("tls-cert-path");
+        let is_main_tls = has_tls && settings.get("enable-tls").is_none_or(|value| value != "false");
+        let mut urls = vec![url(is_main_tls, &settings.get("port").unwrap())];
         for (key, port) in extra_listeners(settings) {
-            urls.push(url(protocols.contains(&format!("{key}:tls")), &port));
+            urls.push(url(has_tls && !protocols.contains(&format!("{key}:plaintext")), &port));
         }
         urls
     }

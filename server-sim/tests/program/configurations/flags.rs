@@ -16,8 +16,8 @@ use std::collections::BTreeSet;
 const ON_A_DATA_DIRECTORY: &[&str] = &[
     "--bind-address 127.0.0.2 --port 7000 --http-address 127.0.0.3 --http-port 7002 --http-host console.test",
     "--advertised-address 127.0.0.1 --http-port none --max-connections 20 --max-record-size 4096 --sql-dialect 1",
-    "--advertised-listeners a:hstream://a.test:7003,b:hstream://b.test:7004 --listeners-security-protocol-map b:tls \
-     --tls-key-path key.pem --tls-cert-path cert.pem",
+    "--advertised-listeners a:hstream://a.test:7003,b:hstream://b.test:7004 --listeners-security-protocol-map a:plaintext \
+     --enable-tls=false --insecure      --tls-key-path key.pem --tls-cert-path cert.pem",
     "--enable-tls --tls-key-path key.pem --tls-cert-path cert.pem --tls-ca-path ca.pem --token-path tokens \
      --webhooks-without-client-cert",
     "--token secret --token 'other name=app read:orders-*' --config-path other.yaml",

@@ -50,6 +50,13 @@ spec:
             fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
         - name: HSTREAM_ADVERTISED_ADDRESS
           value: $(POD_NAME).{{ include "hstream.nodes" . }}.{{ .Release.Namespace }}.svc
+        {{- $identifiesClients := or .Values.tokens.secret .Values.tls.clientCertificates }}
+        {{- $hasPlaintextPostgres := and (.Values.postgres).enabled (.Values.postgres).allowPlaintext }}
+        {{- if or (not $identifiesClients) (not (include "hstream.tls" .)) $hasPlaintextPostgres }}
+        {{- /* A variable, because a pod of release 1.0 would refuse the key in the configuration file. */}}
+        - name: HSTREAM_INSECURE
+          value: "true"
+        {{- end }}
         {{- if not $volume }}
         - name: POD_IP
           valueFrom:
