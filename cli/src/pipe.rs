@@ -5,6 +5,21 @@ pub(crate) use linux::Pipe;
 #[cfg(not(target_os = "linux"))]
 pub(crate) use other::Pipe;
 
+/// Whether another program reads stdout.
+#[cfg(unix)]
+pub(crate) fn is_stdout_piped() -> bool {
+    use std::os::{fd::AsFd as _, unix::fs::FileTypeExt as _};
+    let metadata =
+        std::io::stdout().as_fd().try_clone_to_owned().and_then(|end| std::fs::File::from(end).metadata());
+    metadata.is_ok_and(|metadata| metadata.file_type().is_fifo() || metadata.file_type().is_socket())
+}
+
+/// Whether another program may read stdout.
+#[cfg(not(unix))]
+pub(crate) fn is_stdout_piped() -> bool {
+    !std::io::IsTerminal::is_terminal(&std::io::stdout())
+}
+
 #[cfg(target_os = "linux")]
 mod linux {
     use rustix::io::ioctl_fionread;

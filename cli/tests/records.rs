@@ -177,9 +177,9 @@ fn output_formats_preserve_record_contents() {
     let cluster = Cluster::start(&[("s", 1), ("copy", 1), ("text", 1)]);
     cluster.file("a.ndjson", "{\"x\":1,\"y\":\"a,b\"}\n{\"x\":[2],\"z\":true}\n");
     cluster.printed(&["append", "s", "a.ndjson", "--key", "k"]);
-    let (_, stdout, stderr) = cluster.run(&["read", "s", "-o", "csv"]);
-    assert_eq!(stdout, "x,y\n1,\"a,b\"\n[2],\n");
-    assert!(stderr.contains("did not have z") && stderr.contains("--fields"), "{stderr}");
+    let (code, stdout, stderr) = cluster.run(&["read", "s", "-o", "csv"]);
+    assert_eq!((code, stdout.as_str()), (Some(1), "x,y\n1,\"a,b\"\n"));
+    assert!(stderr.contains("a record with z,") && stderr.contains("--fields"), "{stderr}");
     let chosen = cluster.printed(&["read", "s", "-o", "csv", "--fields", "@key,z,x"]);
     assert_eq!(chosen, "@key,z,x\nk,,1\nk,true,[2]\n");
     cluster.with_input(&["append", "text"], b"{\"a\":1,\"b\":2}\n");

@@ -27,6 +27,40 @@ fn subscribe_acknowledges_only_printed_records() {
     assert!(code == Some(1) && stderr.contains("nothing"), "{stderr}");
 }
 
+#[test]
+fn exec_acknowledges_only_after_success_and_a_piped_queue_must_choose() {
+    let cluster = Cluster::start(&[]);
+    cluster.printed(&["queue", "create", "q"]);
+    cluster.with_input(&["append", "q"], b"$(echo a)\nflaky\n");
+    let (code, stdout, stderr) = cluster.run(&["subscribe", "q"]);
+    assert!(code == Some(1) && stdout.is_empty() && stderr.contains("--exec"), "{stderr}");
+    let command = r#"read -r job; echo "$job $HSTREAM_DELIVERY_COUNT"; test "$job $HSTREAM_DELIVERY_COUNT" != 'flaky 1'"#;
+    let (code, stdout, stderr) = cluster.run(&["subscribe", "q", "--exec", command, "--until-caught-up"]);
+    assert_eq!((code, stdout.as_str()), (Some(0), "$(echo a) 1\nflaky 1\nflaky 2\n"), "{stderr}");
+    assert!(stderr.contains("failed with exit status: 1"), "{stderr}");
+    cluster.with_input(&["append", "q"], b"last\n");
+    assert_eq!(cluster.printed(&["subscribe", "q", "--ack", "read", "-n", "1"]), "last\n");
+}
+
+#[test]
+fn a_read_or_copy_that_has_skipped_records_finishes_and_fails() {
+    let cluster = Cluster::start(&[("s", 1)]);
+    cluster.with_input(&["append", "s"], b"first\n");
+    let first: serde_json::Value = serde_json::from_str(&cluster.printed(&["read", "s", "--json"])).unwrap();
+    let copy = ["copy", "s", "saved", "--create", "--state", "state"];
+    cluster.printed(&copy);
+    cluster.with_input(&["append", "s"], b"trimmed\n");
+    cluster.printed(&["stream", "trim", "s", "--before", "latest"]);
+    cluster.with_input(&["append", "s"], b"kept\n");
+    let read = ["read", "s", "--from", first["id"].as_str().unwrap()];
+    for (words, output) in [(&read[..], "kept\n"), (&copy, "1 records copied\n")] {
+        let (code, stdout, stderr) = cluster.run(words);
+        assert_eq!((code, stdout.as_str()), (Some(1), output));
+        assert!(stderr.contains("missing (trimmed)"), "{stderr}");
+    }
+    assert_eq!(cluster.printed(&["read", "s"]), "kept\n");
+}
+
 /// Records left in a pipe when its reader exits are not acknowledged.
 #[test]
 #[cfg(target_os = "linux")]

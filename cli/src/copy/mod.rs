@@ -87,20 +87,22 @@ impl Copy {
         let progress = Progress::new(None, false);
         let (copied, outcome) = copy(&reader, schedule, &producer, &mut checkpoint, &progress).await;
         progress.clear();
+        let code = read::Gaps::default().finish(&reader);
         checkpoint.save()?;
         let next = match &self.state {
             Some(_) => "run the same command to resume",
             None => "use --state to make a copy resumable",
         };
         let interrupted = outcome.with_context(|| format!("{copied} records copied; {next}"))?;
-        show.either(json!({"copied": copied, "interrupted": interrupted}), || {
-            format!("{copied} records copied")
-        })?;
+        show.either(
+            json!({"copied": copied, "interrupted": interrupted, "gaps": reader.gap_count()}),
+            || format!("{copied} records copied"),
+        )?;
         if interrupted && !self.follow {
             eprintln!("hstream: interrupted; {next}");
             return Ok(ExitCode::from(INTERRUPTED));
         }
-        Ok(ExitCode::SUCCESS)
+        Ok(code)
     }
 
     async fn create(&self, client: &Client, target: &Client) -> Result<()> {

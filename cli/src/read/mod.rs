@@ -1,5 +1,6 @@
 //! `hstream read` and `hstream tail`: print the records of a stream.
 
+mod gaps;
 mod newest;
 mod position;
 pub(crate) mod printer;
@@ -12,6 +13,7 @@ use crate::text::plain;
 use anstream::eprintln;
 use anyhow::Result;
 use clap::Args;
+pub(crate) use gaps::Gaps;
 use hstreamdb::{Client, Offset, ReadFrom, Reader};
 pub(crate) use position::{from, offset};
 pub(crate) use printer::{Output, Printer};
@@ -74,15 +76,16 @@ impl Tail {
         let from = match &self.from {
             Some(from) => from.clone(),
             None => {
-                let (records, position) = newest::newest(client, &source, self.count).await?;
+                let (records, reader) = newest::newest(client, &source, self.count).await?;
+                let code = Gaps::default().finish(&reader);
                 for record in &records {
                     printer.print_with_due_time(record).await?;
                 }
                 if !self.follow {
                     printer.finish()?;
-                    return Ok(ExitCode::SUCCESS);
+                    return Ok(code);
                 }
-                position.into()
+                reader.position().into()
             }
         };
         let reader = source.open(client, from, until).await?;
@@ -115,8 +118,8 @@ async fn print(
     let mut interrupt = Interrupt::listen();
     let mut gone = pin!(reader_gone());
     let mut left = count.unwrap_or(u64::MAX);
-    let mut code = ExitCode::SUCCESS;
-    let mut gaps = 0;
+    let mut is_complete = true;
+    let mut gaps = Gaps::default();
     'batches: while left > 0 {
         let batch = match reader.try_next_batch() {
             Some(batch) => batch,
@@ -133,11 +136,7 @@ async fn print(
                 batch
             }
         };
-        if reader.gap_count() > gaps {
-            let new = usize::try_from(reader.gap_count() - gaps).unwrap_or(usize::MAX);
-            reader.gaps().iter().rev().take(new).rev().for_each(|gap| eprintln!("hstream: {gap}"));
-            gaps = reader.gap_count();
-        }
+        gaps.report(reader);
         match source.records(&batch) {
             Ok(records) => {
                 for record in records.take(usize::try_from(left).unwrap_or(usize::MAX)) {
@@ -151,10 +150,12 @@ async fn print(
             }
             Err(error) => {
                 eprintln!("hstream: {}", plain(&error.to_string()));
-                code = ExitCode::FAILURE;
+                is_complete = false;
             }
         }
     }
     printer.finish()?;
-    Ok(code)
+    // The reader may have read ahead of `count`.
+    let code = if left == 0 { gaps.code() } else { gaps.finish(reader) };
+    Ok(if is_complete { code } else { ExitCode::FAILURE })
 }

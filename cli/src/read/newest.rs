@@ -2,7 +2,7 @@
 
 use super::source::Source;
 use anyhow::Result;
-use hstreamdb::{Client, Offset, ReadFrom, ReceivedRecord, StreamPosition};
+use hstreamdb::{Client, Offset, ReadFrom, Reader, ReceivedRecord};
 use std::time::{Duration, SystemTime};
 
 /// The initial look-back period, and the factor by which it grows.
@@ -11,7 +11,7 @@ const SPAN_FACTOR: u32 = 4;
 /// Beyond this look-back period, the whole stream is read.
 const MAX_SPAN: Duration = Duration::from_secs(400 * 86_400);
 
-/// Returns the newest `count` records, oldest first, and the position after them. Streams can only be read forwards, so
+/// Returns the newest `count` records, oldest first, and the reader that has ended after them. Streams can only be read forwards, so
 /// this reads the last second, then the last four, and so on until it has enough.
 ///
 /// # Errors
@@ -20,7 +20,7 @@ pub(super) async fn newest(
     client: &Client,
     source: &Source,
     count: usize,
-) -> Result<(Vec<ReceivedRecord>, StreamPosition)> {
+) -> Result<(Vec<ReceivedRecord>, Reader)> {
     let mut span = INITIAL_SPAN;
     loop {
         let start = SystemTime::now().checked_sub(span).filter(|_| span < MAX_SPAN);
@@ -35,7 +35,7 @@ pub(super) async fn newest(
         }
         if records.len() >= count || start.is_none() {
             keep(&mut records, count);
-            return Ok((records, reader.position()));
+            return Ok((records, reader));
         }
         span *= SPAN_FACTOR;
     }

@@ -5,7 +5,7 @@ use crate::show::Show;
 use crate::stdout::written;
 use crate::text::{plain, plain_json};
 use anstream::eprintln;
-use anyhow::Result;
+use anyhow::{Result, bail};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use chrono::{DateTime, SecondsFormat, Utc};
@@ -17,7 +17,7 @@ use serde::Serialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{BufWriter, IsTerminal as _, Stdout, Write};
 
 /// Size of the output buffer.
@@ -26,8 +26,6 @@ const WRITE_BYTES: usize = 64 << 10;
 const METADATA_COLUMNS: [&str; 3] = ["@id", "@time", "@key"];
 /// The column for a record that is text.
 const TEXT_COLUMN: &str = "value";
-/// Maximum number of omitted field names to remember.
-const MAX_NAMES: usize = 100;
 
 /// An output format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
@@ -41,7 +39,7 @@ pub(crate) enum Style {
     Csv,
 }
 
-#[derive(Debug, Default, Args)]
+#[derive(Debug, Clone, Default, Args)]
 pub(crate) struct Output {
     /// Output format
     #[arg(long, short, value_enum, default_value = "text")]
@@ -80,8 +78,6 @@ pub(crate) struct Columns {
     keeps_text_whole: bool,
     is_terminal: bool,
     has_header: bool,
-    /// Fields that have no column.
-    left_out: BTreeSet<String>,
     /// For each column, whether a record has had its field.
     are_found: Vec<bool>,
 }
@@ -91,6 +87,15 @@ enum Field<'a> {
     Decoded(Value),
     /// A part of a JSON text. Its numbers keep all their digits.
     Text(&'a RawValue),
+}
+
+impl Field<'_> {
+    fn is_null(&self) -> bool {
+        match self {
+            Field::Decoded(value) => value.is_null(),
+            Field::Text(json) => json.get() == "null",
+        }
+    }
 }
 
 /// The JSON form of a record, in output order.
@@ -110,10 +115,25 @@ struct Line<'a> {
     base64: Option<String>,
 }
 
+impl Output {
+    fn style(&self, show: Show) -> Style {
+        if show.json { Style::Json } else { self.output }
+    }
+}
+
+/// Returns the output for one record.
+///
+/// # Errors
+/// The record cannot be decoded.
+pub(crate) fn formatted(record: &ReceivedRecord, output: &Output, show: Show) -> Result<Vec<u8>> {
+    let mut printer = Printer::to(Vec::new(), false, output.style(show), output);
+    printer.print(record)?;
+    Ok(printer.out.into_inner()?)
+}
+
 impl Printer {
     pub(crate) fn new(output: &Output, show: Show) -> Self {
-        let style = if show.json { Style::Json } else { output.output };
-        Printer::to(std::io::stdout(), std::io::stdout().is_terminal(), style, output)
+        Printer::to(std::io::stdout(), std::io::stdout().is_terminal(), output.style(show), output)
     }
 
     /// Makes JSON output include due times, because it can become the input of `append --format records`.
@@ -199,7 +219,7 @@ impl<W: Write> Printer<W> {
         written(self.out.flush())
     }
 
-    /// Flushes the output and reports omitted and missing fields on stderr.
+    /// Flushes the output and reports missing fields on stderr.
     ///
     /// # Errors
     /// Writing to stdout failed.
@@ -216,11 +236,6 @@ impl Columns {
     /// Creates the columns of a query's result.
     pub(crate) fn of_result(names: Vec<String>, are_raw: bool, is_terminal: bool) -> Columns {
         Columns { names, are_raw, is_terminal, ..Columns::default() }
-    }
-
-    /// The fields that records have had, but that have no column.
-    pub(crate) fn left_out(&self) -> &BTreeSet<String> {
-        &self.left_out
     }
 
     /// Writes the header, unless it was written.
@@ -279,8 +294,13 @@ impl Columns {
                 (None, _) => String::new(),
             });
         }
-        if !self.are_chosen && self.left_out.len() < MAX_NAMES {
-            self.left_out.extend(fields.into_keys());
+        fields.retain(|_, field| !field.is_null());
+        if !self.are_chosen && !fields.is_empty() {
+            bail!(
+                "the output ends before a record with {}, because the header was written without that; name the columns with \
+                 --fields, or in the SELECT",
+                plain(&Vec::from_iter(fields.into_keys()).join(", "))
+            );
         }
         self.write_row(out, cells)
     }
@@ -336,17 +356,9 @@ impl Columns {
 
     fn warning(&self) -> Option<String> {
         let missing = self.names.iter().zip(&self.are_found).filter(|(_, is_found)| !**is_found);
-        let names: Vec<&str> =
-            missing.map(|(name, _)| name).chain(&self.left_out).map(String::as_str).collect();
+        let names: Vec<&str> = missing.map(|(name, _)| name.as_str()).collect();
         let names = (!names.is_empty()).then(|| plain(&names.join(",")))?;
-        Some(match self.are_chosen {
-            true => {
-                format!("no record had {names}, so these cells are empty; field names are case-sensitive")
-            }
-            false => format!(
-                "the first record did not have {names}, so that is not in the output; --fields names the columns"
-            ),
-        })
+        Some(format!("no record had {names}, so these cells are empty; field names are case-sensitive"))
     }
 }
 

@@ -2,8 +2,6 @@
 
 use super::column_order::ColumnOrder;
 use crate::read::printer::Columns;
-use crate::text::plain;
-use anstream::eprintln;
 use anyhow::Result;
 use hstreamdb::ReceivedRecord;
 use std::io::{IsTerminal as _, stdout};
@@ -54,25 +52,16 @@ impl CsvRows {
         Ok(String::from_utf8(lines)?)
     }
 
-    /// Returns the header if there was no row, and reports omitted columns on stderr.
+    /// Returns the header if there was no row.
     ///
     /// # Errors
     /// The header cannot be formatted.
     pub fn end(mut self) -> Result<String> {
         let mut header = Vec::new();
         self.reported.retain(|name| name != "*");
-        match self.columns {
-            Some(columns) if !columns.left_out().is_empty() => {
-                let names = plain(&Vec::from_iter(columns.left_out().iter().cloned()).join(", "));
-                eprintln!(
-                    "hstream: the first rows did not have {names}, so that is not in the output; select the columns by name"
-                );
-            }
-            None if !self.reported.is_empty() => {
-                Columns::of_result(self.reported, self.options.is_raw, stdout().is_terminal())
-                    .print_header(&mut header)?;
-            }
-            _ => {}
+        if self.columns.is_none() && !self.reported.is_empty() {
+            Columns::of_result(self.reported, self.options.is_raw, stdout().is_terminal())
+                .print_header(&mut header)?;
         }
         Ok(String::from_utf8(header)?)
     }

@@ -13,7 +13,7 @@ folders() {
 }
 
 lacks_records() {
-    grep -q '"incomplete_streams"' "$1/manifest.json"
+    grep -qs '"incomplete_streams"' "$1/manifest.json"
 }
 
 if [ -n "${RESTORE_FOLDER:-}" ]; then
@@ -26,7 +26,8 @@ for folder in $(folders); do
     [ -e "$folder/manifest.json" ] || rm -rf "$folder"
 done
 new=$BACKUP_PREFIX-$(date -u +%Y-%m-%d-%H%M%S)
-hstream-server backup "$new"
+# The command also fails for a backup that lacks records, and older ones must still be removed then.
+hstream-server backup "$new" || lacks_records "$new"
 
 # From the newest to the oldest. Until one is known to be complete, every backup that may be is kept.
 count=0

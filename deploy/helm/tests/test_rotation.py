@@ -10,7 +10,7 @@ SCRIPT = Path(__file__).parent.parent / "hstream" / "backup.sh"
 MANIFESTS = {"complete": "{}", "incomplete": '{"incomplete_streams": ["s"]}', "broken": '{"fails the check": 1}'}
 SERVER = """#!/bin/sh
 [ "$2" != --verify ] || exec grep -qv "fails the check" "$3/manifest.json"
-mkdir "$2" && echo "$NEW_MANIFEST" >"$2/manifest.json"
+mkdir "$2" && echo "$NEW_MANIFEST" >"$2/manifest.json" && ! grep -q incomplete "$2/manifest.json"
 """
 
 

@@ -15,10 +15,10 @@ pub(crate) struct BackupFlags {
     /// With `backup`: check the files of an existing backup instead of taking one; needs no store
     #[arg(long, requires = "command")]
     pub verify: bool,
-    /// With `backup` and --store: leave out the records on NATS servers that do not answer, instead of failing
+    /// With `backup` and --store: leave out the records on NATS servers that do not answer, and keep that incomplete backup
     #[arg(long, requires = "command", conflicts_with = "verify")]
     pub skip_unreachable: bool,
-    /// With `backup`: exit with 1 if the backup lacks records; it is kept, and can be restored
+    /// With `backup`: exit with 1 if the backup lacks records, which it always does
     #[arg(long, requires = "command")]
     pub require_complete: bool,
     /// With `restore`: FOLDER is a data directory that was put back from a snapshot or a copy; keep its data, and make

@@ -40,14 +40,14 @@ pub(crate) fn run_on(
 ) -> Result<(), String> {
     flags.check(command)?;
     if flags.verify {
-        return verify(folder, flags);
+        return verify(folder);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start threads: {error}"))?;
     let done = match (command, store) {
         (Command::Backup, Location::Directory { path, serve_damaged }) => {
             directory::back_up(&runtime, path, serve_damaged, folder)
-                .and_then(|incomplete| accept(folder, &incomplete, flags))
+                .and_then(|incomplete| check_complete(folder, &incomplete))
         }
         (Command::Restore, Location::Directory { serve_damaged, .. }) if flags.in_place => {
             directory::restore_in_place(&runtime, folder, serve_damaged)
@@ -58,7 +58,7 @@ pub(crate) fn run_on(
         (Command::Restore, Location::Directory { path, .. }) => directory::restore(&check(folder)?, path),
         (Command::Backup, Location::Nats(store)) => runtime
             .block_on(nats::back_up(store, folder, flags.skip_unreachable))
-            .and_then(|incomplete| accept(folder, &incomplete, flags)),
+            .and_then(|incomplete| check_complete(folder, &incomplete)),
         (Command::Restore, Location::Nats(store)) => {
             runtime.block_on(nats::restore(store, folder.to_owned()))
         }
@@ -67,7 +67,7 @@ pub(crate) fn run_on(
     done
 }
 
-fn verify(folder: &Path, flags: BackupFlags) -> Result<(), String> {
+fn verify(folder: &Path) -> Result<(), String> {
     let backup = check(folder)?;
     let incomplete = catalog::incomplete_streams(&backup);
     if backup.has_unreported_gaps() {
@@ -77,19 +77,14 @@ fn verify(folder: &Path, flags: BackupFlags) -> Result<(), String> {
             lacks_records(folder, &incomplete)
         ));
     }
-    accept(folder, &incomplete, flags)?;
-    let result = if incomplete.is_empty() {
-        "done: all files are intact; the backup has"
-    } else {
-        "done: the backup is incomplete, but can be restored; it has"
-    };
-    output::print_contents(result, &backup, "");
+    check_complete(folder, &incomplete)?;
+    output::print_contents("done: all files are intact; the backup has", &backup, "");
     Ok(())
 }
 
-/// Applies `--require-complete` to a backup that lacks records of the `incomplete` streams.
-fn accept(folder: &Path, incomplete: &[String], flags: BackupFlags) -> Result<(), String> {
-    if flags.require_complete && !incomplete.is_empty() {
+/// Fails if a backup lacks records of the `incomplete` streams.
+fn check_complete(folder: &Path, incomplete: &[String]) -> Result<(), String> {
+    if !incomplete.is_empty() {
         return Err(format!("{}; keep your last complete backup", lacks_records(folder, incomplete)));
     }
     Ok(())

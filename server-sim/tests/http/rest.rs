@@ -261,6 +261,34 @@ async fn ndjson_lines_are_stored_up_to_the_first_invalid_line() {
 }
 
 #[tokio::test]
+async fn pages_of_several_shards_have_each_record_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_node, port) = start(&dir).await;
+    port.post("/v1/streams", json!({"stream_name": "s", "shard_count": 4})).await;
+    let append = async |numbers: std::ops::Range<u64>| {
+        let records = numbers.map(|n| json!({"key": (n % 20).to_string(), "data": n}));
+        port.post("/v1/streams/s/records", records.collect()).await
+    };
+    append(0..150).await;
+    let latest = port.get("/v1/streams/s/records?from=latest").await;
+    append(150..300).await;
+    for (from, first) in [("earliest", 0), ("-10m", 0), (latest["next"].as_str().unwrap(), 150)] {
+        let (mut from, mut read) = (from.to_owned(), Vec::new());
+        loop {
+            let page = port.get(&format!("/v1/streams/s/records?from={from}&limit=32")).await;
+            read.extend(data(&page["records"]).iter().map(|n| n.as_u64().unwrap()));
+            from = page["next"].as_str().unwrap().to_owned();
+            if page["has_more"] == false {
+                break;
+            }
+        }
+        read.sort_by_key(|n| n % 20);
+        assert_eq!(read, Vec::from_iter((0..20).flat_map(|key| (first..300).filter(move |n| n % 20 == key))));
+        assert_eq!(port.get(&format!("/v1/streams/s/records?from={from}")).await["records"], json!([]));
+    }
+}
+
+#[tokio::test]
 async fn reads_are_paginated_and_report_gaps() {
     let dir = tempfile::tempdir().unwrap();
     let (node, port) = start(&dir).await;

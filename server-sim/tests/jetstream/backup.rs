@@ -355,7 +355,7 @@ async fn backup_reports_unreachable_streams_and_skips_them_on_request() {
         && said.contains("--skip-unreachable");
     assert!(status.code() == Some(1) && is_named && !whole.exists(), "{status}: {said}");
     let Output { status, stdout, stderr } = skipping.await.unwrap();
-    assert!(status.success(), "{}", String::from_utf8_lossy(&stderr));
+    assert_eq!(status.code(), Some(1), "{}", String::from_utf8_lossy(&stderr));
     let warning = "warning: the backup lacks unreachable or damaged records of these streams: single\n";
     assert!(String::from_utf8_lossy(&stdout).contains(warning));
 

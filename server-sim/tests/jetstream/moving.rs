@@ -195,16 +195,13 @@ async fn the_backup_of_a_damaged_directory_has_the_intact_records_and_warns() {
     for options in [&mut old, &mut new] {
         options.flags.push("--serve-damaged-log".to_owned());
     }
-    for (command, options) in [("backup", &old), ("restore", &new)] {
-        let said = run(command, &backup, options).await.unwrap();
-        assert!(said.contains("warning: the backup lacks 1 of the batches"), "{said}");
-        assert!(said.contains("records of these streams: s\n"), "{said}");
-    }
+    let failed = run("backup", &backup, &old).await.unwrap_err();
+    assert!(failed.contains("can be restored, but lacks records of these streams: s;"), "{failed}");
+    let said = run("restore", &backup, &new).await.unwrap();
+    assert!(said.contains("warning: the backup lacks 1 of the batches"), "{said}");
+    assert!(said.contains("records of these streams: s\n"), "{said}");
     assert!(std::fs::read_to_string(backup.join("manifest.json")).unwrap().contains("incomplete_streams"));
     old.flags.push("--verify".to_owned());
-    let said = run("backup", &backup, &old).await.unwrap();
-    assert!(said.contains("done: the backup is incomplete"), "{said}");
-    old.flags.push("--require-complete".to_owned());
     let refused = run("backup", &backup, &old).await.unwrap_err();
     assert!(refused.contains("lacks records of these streams: s;"), "{refused}");
     let (_server, client) = start(&new).await;

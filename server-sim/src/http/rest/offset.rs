@@ -2,10 +2,12 @@
 
 use super::input::bad_request;
 use crate::http::problem::Problem;
+use chrono::{DateTime, SecondsFormat};
 use hstreamdb_proto::api::{
     RecordId, ShardOffset, SpecialOffset, StreamOffset, TimestampOffset, shard_offset, stream_offset,
 };
 use hstreamdb_proto::parse::time::{self, Zone};
+use std::fmt;
 
 /// Where a read starts or ends.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -73,6 +75,20 @@ impl Position {
     }
 }
 
+impl fmt::Display for Position {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Position::Earliest => f.write_str("earliest"),
+            Position::Latest => f.write_str("latest"),
+            Position::Time(ms) => {
+                let time = DateTime::from_timestamp_millis(*ms).unwrap_or_default();
+                f.write_str(&time.to_rfc3339_opts(SecondsFormat::Millis, true))
+            }
+            Position::Record(id) => id.fmt(f),
+        }
+    }
+}
+
 fn timestamp(timestamp_in_ms: i64) -> TimestampOffset {
     TimestampOffset { timestamp_in_ms, strict_accuracy: false }
 }
@@ -80,7 +96,7 @@ fn timestamp(timestamp_in_ms: i64) -> TimestampOffset {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use chrono::{DateTime, SecondsFormat, Utc};
+    use chrono::Utc;
     use proptest::prelude::*;
 
     const NOON: i64 = 1_769_860_800_000;

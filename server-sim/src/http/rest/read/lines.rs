@@ -1,7 +1,8 @@
 //! Writes a read as newline-delimited JSON.
 
 use super::gap::Gap;
-use super::source::{ReadItem, Source};
+use super::sequence::Sequence;
+use super::source::ReadItem;
 use crate::http::problem::Problem;
 use crate::http::rest::record::StoredRecord;
 use crate::http::rest::streaming_body::{BodyWriter, Disconnected};
@@ -27,7 +28,7 @@ pub(super) enum Line {
 
 /// Writes the records of a source, up to `limit`. An error is the last line.
 pub(super) async fn write(
-    mut source: Source,
+    mut source: Sequence,
     limit: Option<u64>,
     mut outlet: BodyWriter,
 ) -> Result<(), Disconnected> {

@@ -4,6 +4,7 @@ mod gap;
 mod lines;
 mod messages;
 mod params;
+mod sequence;
 mod source;
 
 use super::calls::Calls;
@@ -20,8 +21,9 @@ use axum::response::{IntoResponse as _, Response};
 use gap::Gap;
 use lines::Line;
 use params::Options;
+use sequence::Sequence;
 use serde::Serialize;
-use source::{ReadItem, Source};
+use source::ReadItem;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -48,9 +50,10 @@ struct Page {
     /// Ranges of records that are missing from the page.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     gaps: Vec<Gap>,
-    /// The `from` value for the next page. Present only if a single shard was read.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<String>,
+    /// The `from` value for the next page.
+    next: String,
+    /// Whether the page has ended at its limit. The next one can still be empty.
+    has_more: bool,
 }
 
 /// Reads records, oldest first: as a page, or one per line with `Accept: application/x-ndjson`.
@@ -73,14 +76,14 @@ async fn read_records(
         None => None,
     };
     if by_lines {
-        let source = Source::open(&calls, &stream, &wanted, limit, true).await?;
+        let source = Sequence::open(calls, stream, wanted, limit, true).await?;
         let body = streaming_body::written(|outlet| lines::write(source, limit, outlet));
         return Ok(([(CONTENT_TYPE, NDJSON)], body).into_response());
     }
     let limit = limit.unwrap_or(DEFAULT_PAGE_RECORDS).min(MAX_PAGE_RECORDS);
     // An open read buffers records, so it begins only when the page has its memory.
     let charge = calls.context.memory.answer(RESPONSE_BYTES).await?;
-    let mut source = Source::open(&calls, &stream, &wanted, Some(limit), false).await?;
+    let mut source = Sequence::open(calls, stream, wanted, Some(limit), false).await?;
     let mut page = Text::default();
     let mut gaps = Vec::new();
     let mut records = 0;
@@ -102,7 +105,8 @@ async fn read_records(
             None => break,
         }
     }
-    let rest = Page { records: Vec::new(), gaps, next: source.next_position() };
+    let has_more = records == limit || page.len() >= MAX_PAGE_BYTES;
+    let rest = Page { records: Vec::new(), gaps, next: source.into_position(), has_more };
     let rest = serde_json::to_string(&rest)
         .map_err(|error| Problem::new(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string()))?;
     page.push(rest.strip_prefix(PAGE_PREFIX).unwrap_or_default());

@@ -3,12 +3,12 @@
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-#[derive(Debug, Deserialize, IntoParams)]
+#[derive(Debug, Clone, Deserialize, IntoParams)]
 #[serde(deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
 pub(super) struct Options {
     /// Start position: `earliest`, `latest`, a relative time such as `-10m`, a time such as
-    /// `2026-01-31T12:00:00Z`, milliseconds since 1970, or a record id.
+    /// `2026-01-31T12:00:00Z`, milliseconds since 1970, a record id, or the `next` of a page.
     #[serde(default = "earliest")]
     #[param(default = "earliest")]
     pub(super) from: String,

@@ -56,6 +56,8 @@ pub(super) struct Source {
     last: Option<RecordId>,
     /// The position to continue from, if a single shard is read.
     next: Option<RecordId>,
+    /// The position after the last record or gap of each shard that had any. The latest is last.
+    reached: Vec<RecordId>,
     memory: ResponseMemory,
     follows: bool,
     /// The charge for the buffers of a long read, until it has caught up.
@@ -187,6 +189,7 @@ impl Source {
             first,
             last,
             next,
+            reached: Vec::new(),
             memory,
             follows: wanted.follow,
             backlog,
@@ -281,12 +284,29 @@ impl Source {
     }
 
     /// Returns the position after the records read so far, if a single shard is read.
-    pub(super) fn next_position(&self) -> Option<String> {
-        self.next.map(|id| id.to_string())
+    pub(super) fn next_position(&self) -> Option<RecordId> {
+        self.next
+    }
+
+    pub(super) fn reached(&self) -> &[RecordId] {
+        &self.reached
+    }
+
+    /// Ends the read, and returns its memory.
+    pub(super) fn release(&mut self) {
+        self.messages = futures::stream::empty().boxed();
+        (self.open, self.backlog, self.charge) = (None, None, None);
     }
 
     fn advance_to(&mut self, id: RecordId) {
         self.next = self.next.map(|_| id);
+        match self.reached.last_mut() {
+            Some(last) if last.shard_id == id.shard_id => *last = id,
+            _ => {
+                self.reached.retain(|other| other.shard_id != id.shard_id);
+                self.reached.push(id);
+            }
+        }
     }
 
     fn has_key(&self, stored: &bytes::Bytes) -> bool {

@@ -1,15 +1,18 @@
 //! `hstream subscribe`: prints and acknowledges the records of a subscription.
 
+mod exec;
+
 use crate::interrupt::Interrupt;
-use crate::pipe::Pipe;
+use crate::pipe::{Pipe, is_stdout_piped};
 use crate::read::{Output, Printer};
 use crate::show::Show;
 use crate::stdout::{ReaderGone, reader_gone, written};
 use crate::text::plain;
 use anstream::eprintln;
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::{Args, ValueEnum};
-use hstreamdb::{Client, Consumer, RecordId};
+use exec::Exec;
+use hstreamdb::{Client, Consumer, ErrorKind, RecordId};
 use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -36,9 +39,16 @@ enum Acknowledge {
 pub(crate) struct Subscribe {
     /// Id of the subscription
     subscription: String,
-    /// When to acknowledge a record
-    #[arg(long, value_enum, default_value = "read")]
-    ack: Acknowledge,
+    /// When to acknowledge a record; required to pipe a job queue [default: read]
+    #[arg(long, value_enum)]
+    ack: Option<Acknowledge>,
+    /// Run this shell command for each record, which is its input; exit code 0 acknowledges the record, and any other
+    /// fails it
+    #[arg(long, value_name = "COMMAND", conflicts_with_all = ["ack", "count"])]
+    exec: Option<String>,
+    /// With --exec: stop when the stored records are processed
+    #[arg(long, requires = "exec")]
+    until_caught_up: bool,
     /// Stop after this many records and leave the rest to other consumers
     #[arg(long, short = 'n', value_name = "NUMBER")]
     count: Option<usize>,
@@ -51,13 +61,27 @@ pub(crate) struct Subscribe {
 
 impl Subscribe {
     pub(crate) async fn run(&self, client: &Client, show: Show) -> Result<ExitCode> {
+        if self.exec.is_none() && self.ack.is_none() && is_stdout_piped() && self.is_job_queue(client).await?
+        {
+            bail!(
+                "{} is a job queue, and a pipe cannot tell whether a job has succeeded; run each job with --exec COMMAND, or \
+                 add --ack read to acknowledge a job as soon as it is read",
+                self.subscription
+            );
+        }
         let mut consumer = client.consumer(&self.subscription).name(self.name.as_deref().unwrap_or_default());
         if self.count.is_some() {
             // Prefetched records that are never printed would be withheld from other consumers.
             consumer = consumer.prefetch_batches(1);
         }
         let consumer = consumer.start().await?;
-        let printed = self.print(&consumer, Printer::new(&self.output, show)).await;
+        let printed = match self.exec.clone() {
+            Some(command) => {
+                let exec = Exec { command, output: self.output.clone(), show };
+                exec.handle(&consumer, self.until_caught_up).await.map(|()| ExitCode::SUCCESS)
+            }
+            None => self.print(&consumer, Printer::new(&self.output, show)).await,
+        };
         let report = consumer.stop(STOP_TIMEOUT).await?;
         if report.unsent_acks > 0 {
             eprintln!(
@@ -68,12 +92,22 @@ impl Subscribe {
         printed
     }
 
+    async fn is_job_queue(&self, client: &Client) -> Result<bool> {
+        match client.subscription_policy(&self.subscription).await {
+            // Upstream's servers have no queues.
+            Err(error) if error.kind() == ErrorKind::Unimplemented => Ok(false),
+            policy => Ok(policy?.job_queue),
+        }
+    }
+
     async fn print(&self, consumer: &Consumer, mut printer: Printer) -> Result<ExitCode> {
         let mut interrupt = Interrupt::listen();
         let mut gone = pin!(reader_gone());
         let mut left = self.count.unwrap_or(usize::MAX);
+        let ack = self.ack.unwrap_or(Acknowledge::Read);
+        let mut code = ExitCode::SUCCESS;
         // With a file or a terminal, written records count as read.
-        let pipe = (self.ack == Acknowledge::Read).then(Pipe::of_stdout).flatten();
+        let pipe = (ack == Acknowledge::Read).then(Pipe::of_stdout).flatten();
         'batches: while left > 0 {
             let batch = tokio::select! {
                 biased;
@@ -82,7 +116,7 @@ impl Subscribe {
                 batch = consumer.next_batch() => batch?,
             };
             let Some(batch) = batch else { break };
-            let mut done = Done { consumer, ids: Vec::new(), ack: self.ack };
+            let mut done = Done { consumer, ids: Vec::new(), ack };
             match batch.decoded() {
                 Ok(records) => {
                     for record in records.iter().take(left) {
@@ -115,6 +149,7 @@ impl Subscribe {
                     // Report and acknowledge the record, or its redelivery would block later ones. It remains in the
                     // stream.
                     eprintln!("hstream: {}", plain(&error.to_string()));
+                    code = ExitCode::FAILURE;
                     done.ids.extend(batch.ids());
                     left -= batch.ids().len().min(left);
                 }
@@ -122,7 +157,7 @@ impl Subscribe {
             done.acknowledge()?;
         }
         printer.finish()?;
-        Ok(ExitCode::SUCCESS)
+        Ok(code)
     }
 }
 
