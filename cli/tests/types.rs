@@ -110,7 +110,7 @@ const PARTS: &str = "CREATE TABLE parts (id BIGINT PRIMARY KEY, size TEXT, qty I
 fn lines_that_do_not_fit_the_declaration_are_reported_or_refused() {
     let cluster = Cluster::start(&[("s", 1)]);
     cluster.printed(&["sql", "-e", PARTS]);
-    cluster.file("f.csv", "id,size,qty,day\n1,1.50,,2026-01-05\n2,2.25,3,13.02.2026\n");
+    cluster.file("f.csv", "id,size,qty,day\n1,1.50,,2026-01-05\n2,2.25,3,13/02/2026\n");
     cluster.file("g.csv", "id,quantity\n1,2\n");
     cluster.file("f.jsonl", "{\"id\":1}\n{\"id\":2,\"qty\":2.5}\n");
     for (words, code, stored, says) in [
@@ -129,7 +129,7 @@ fn lines_that_do_not_fit_the_declaration_are_reported_or_refused() {
         ),
         ("parts f.csv --convert", 1, 1, "line 3: not stored: it does not fit the declaration: column day"),
         ("parts f.csv --convert --date-format %m/%d/%Y", 1, 1, r#"column "day": --date-format names"#),
-        ("parts f.csv --convert --date-format %d.%m.%Y", 0, 2, ""),
+        ("parts f.csv --convert --date-format %d/%m/%Y", 0, 2, ""),
         ("parts f.csv --convert --on-misfit warn", 0, 2, "1 record did not fit"),
         ("parts f.csv --on-misfit ignore", 0, 2, ""),
         (
@@ -170,4 +170,25 @@ fn csv_and_json_are_converted_to_the_same_record_with_only_the_right_to_write() 
     let records = cluster.printed(&["read", "parts", "-o", "json", "--token", "admin"]);
     let values = records.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()["value"].take());
     assert_eq!(values.collect::<Vec<_>>(), [expected.clone(), expected]);
+}
+
+#[test]
+fn a_report_gives_the_records_of_a_clean_file() {
+    let cluster = Cluster::start(&[]);
+    cluster.printed(&["sql", "-e", "CREATE STREAM orders (id INTEGER, ordered_on DATE, note TEXT);"]);
+    for text in [
+        "id,ordered_on,note\n1,2026-03-14,a\n",
+        "Orders, March,,\nAccount,7,\n,,\nID,Ordered On,Note\n1,14 Mar 2026,a\n",
+        "\"Orders of\r\nMarch\"\r\n\r\nid;ordered-on;note\r\n1;14.03.2026;a\r\n",
+    ] {
+        cluster.file("f.csv", text);
+        let (code, _, stderr) = cluster.run(&["append", "orders", "f.csv", "--convert"]);
+        assert_eq!(code, Some(0), "{text:?}: {stderr}");
+    }
+    let record = "{\"id\":1,\"note\":\"a\",\"ordered_on\":\"2026-03-14\"}\n";
+    assert_eq!(cluster.printed(&["read", "orders"]), record.repeat(3));
+    for text in ["id,ordered_on,Ordered On\n1,2026-03-14,2026-03-15\n", "id,ordered_on\n1,03/04/2026\n"] {
+        cluster.file("f.csv", text);
+        assert_eq!(cluster.run(&["append", "orders", "f.csv", "--convert"]).0, Some(1), "{text:?}");
+    }
 }

@@ -74,6 +74,16 @@ impl Columns {
         let has_padding = recipe.typing.converts() && recipe.names.is_none();
         let padding = row.len() - if has_padding { unnamed } else { 0 };
         if let Some(declared) = &recipe.typing.declared {
+            let has_type = |name: &String| recipe.typing.named.iter().any(|(named, _)| named == name);
+            let column_for = |name: &String| declared.column_for(name).filter(|_| !has_type(name));
+            let renamed =
+                Vec::from_iter(names.iter().map(|name| column_for(name).unwrap_or_else(|| name.clone())));
+            let distinct = |names: &[String]| {
+                HashSet::<String>::from_iter(names.iter().map(|name| name.to_lowercase())).len()
+            };
+            if distinct(&renamed) == distinct(&names) {
+                names = renamed;
+            }
             declared.check_header(line, names.get(..padding).unwrap_or_default())?;
         }
         let columns = names.into_iter().map(|name| Column::new(name, &recipe.typing)).collect();

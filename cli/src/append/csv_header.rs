@@ -49,6 +49,32 @@ pub(super) fn check(start: &[u8], line: u64, delimiter: Option<u8>) -> Result<()
     ))
 }
 
+/// Returns the line of a header that has only names of columns, if all rows above it are narrower and the first names no
+/// column. The other arguments are those of [`check`].
+pub(super) fn below_title(
+    start: &[u8],
+    line: u64,
+    delimiter: Option<u8>,
+    is_column: impl Fn(&str) -> bool,
+) -> Option<u64> {
+    delimiter.as_ref().map_or(&DELIMITERS[..], std::slice::from_ref).iter().find_map(|delimiter| {
+        let mut widest = 0;
+        for (line, row) in rows(start, line, *delimiter) {
+            let cells = row.iter().map(|cell| String::from_utf8_lossy(cell).trim().to_owned());
+            let cells: Vec<String> = cells.filter(|cell| !cell.is_empty()).collect();
+            let columns = cells.iter().filter(|cell| is_column(cell)).count();
+            if widest == 0 && columns > 0 {
+                return None;
+            }
+            if columns == cells.len() && columns > widest {
+                return Some(line);
+            }
+            widest = widest.max(cells.len());
+        }
+        None
+    })
+}
+
 /// Whether a space follows every delimiter in the header, as in hand-written tables. Such spaces are not part of the
 /// cells.
 pub(super) fn is_spaced(start: &[u8], delimiter: u8) -> bool {
@@ -128,6 +154,21 @@ mod tests {
             [("id, a, \"b\"\n1,2,3", true), ("id, a,b\n", false), ("a b\n", false), ("", false)]
         {
             assert_eq!(is_spaced(start.as_bytes(), b','), expected, "{start:?}");
+        }
+    }
+
+    #[test]
+    fn a_header_of_known_columns_is_found_below_narrower_rows() {
+        for (start, expected) in [
+            ("Sales,,\nid,name,price\n1,a,2\n", Some(2)),
+            ("Sales, May\nFrom;May\n\nid;name;price\n", Some(4)),
+            ("id,name,price\n1,a,2\n", None),
+            ("id\nid,name\n", None),
+            ("1,a,2\nid,name,price\n", None),
+            ("Sales\nid,name,colour\n1,a,red\n", None),
+        ] {
+            let is_column = |name: &str| ["id", "name", "price"].contains(&name);
+            assert_eq!(below_title(start.as_bytes(), 1, None, is_column), expected, "{start:?}");
         }
     }
 

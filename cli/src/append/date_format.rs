@@ -1,9 +1,25 @@
-//! `--date-format`: reads CSV dates in a form that SQL does not accept.
+//! Reads CSV dates in a form that SQL does not accept: a usual one, or that of `--date-format`.
 
 use chrono::format::{Fixed, Item, Numeric, Parsed, StrftimeItems, parse_and_remainder};
 use chrono::{DateTime, Datelike as _};
 use std::fmt::Write as _;
 use std::str::FromStr;
+use std::sync::LazyLock;
+
+/// The forms in which the day cannot be taken for the month.
+static USUAL: LazyLock<Vec<DateFormat>> = LazyLock::new(|| {
+    let dates = ["%d.%m.%Y", "%d %B %Y", "%d-%B-%Y", "%B %d, %Y", "%B %d %Y", "%Y/%m/%d"];
+    let times = ["", " %H:%M", " %H:%M:%S", " %I:%M %p", " %I:%M:%S %p"];
+    let formats = dates.iter().flat_map(|date| times.map(|time| format!("{date}{time}")));
+    formats.filter_map(|format| format.parse().ok()).collect()
+});
+
+/// Returns a cell in ISO 8601, if it has one of the `given` formats or, without any, a usual one.
+pub(super) fn read(given: &[DateFormat], cell: &str) -> Option<String> {
+    let is_iso = matches!(cell.as_bytes(), [_, _, _, _, b'-', _, _, b'-', ..]);
+    let formats = if given.is_empty() && !is_iso { &USUAL[..] } else { given };
+    formats.iter().find_map(|format| format.read(cell))
+}
 
 /// A `strftime` format with a whole date, and optionally a time and an offset.
 #[derive(Debug, Clone)]
@@ -34,7 +50,7 @@ impl FromStr for DateFormat {
 
 impl DateFormat {
     /// Returns a cell in ISO 8601, if it has this format.
-    pub fn read(&self, cell: &str) -> Option<String> {
+    fn read(&self, cell: &str) -> Option<String> {
         let mut parsed = Parsed::new();
         let mut rest = cell;
         for item in &self.0 {
@@ -74,6 +90,28 @@ impl DateFormat {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_unambiguous_dates_need_no_format() {
+        for cell in [
+            "14.03.2026",
+            "14.3.2026",
+            "14 Mar 2026",
+            "14 march 2026",
+            "14-Mar-2026",
+            "March 14, 2026",
+            "2026/03/14",
+        ] {
+            assert_eq!(read(&[], cell).as_deref(), Some("2026-03-14"), "{cell}");
+        }
+        assert_eq!(read(&[], "14.03.2026 13:05").as_deref(), Some("2026-03-14T13:05:00"));
+        for cell in
+            ["03/04/2026", "14/03/2026", "03-04-2026", "14.03.26", "03.14.2026", "March 2026", "31.02.2026"]
+        {
+            assert_eq!(read(&[], cell), None, "{cell}");
+        }
+        assert_eq!(read(&["%m.%d.%Y".parse().unwrap()], "14.03.2026"), None);
+    }
 
     #[test]
     fn only_complete_dates_are_read() {

@@ -29,6 +29,18 @@ impl Declared {
         }
     }
 
+    pub fn has_column(&self, name: &[u8]) -> bool {
+        self.target.column(name).is_some()
+    }
+
+    /// Returns the column for a heading such as `Ordered On`, which the import would otherwise refuse.
+    pub fn column_for(&self, heading: &str) -> Option<String> {
+        let unknown = self.target.unknown_fields([heading.as_bytes()].into_iter());
+        unknown.first().filter(|field| self.options.converts && self.options.refuses(field))?;
+        let words: Vec<&str> = heading.split([' ', '-', '_', '\n']).filter(|word| !word.is_empty()).collect();
+        Some(words.join("_").to_lowercase()).filter(|name| self.has_column(name.as_bytes()))
+    }
+
     /// # Errors
     /// Every row under this CSV header would be refused.
     pub fn check_header(&self, line: u64, names: &[String]) -> Result<(), String> {

@@ -90,23 +90,18 @@ fn each_row(
     let said = said.filter(|said| !matches!(said, b'\r' | b'\n'));
     let mut line = recipe.header.unwrap_or(1).max(if first.starts_with(b"sep=") { 2 } else { 1 });
     let mut input = Cursor::new(first).chain(input);
-    for _ in 1..line {
-        input.skip_until(end.byte())?;
-    }
-    let mut names = Vec::new();
-    while input.by_ref().take(MAX_LINE_BYTES).read_until(end.byte(), &mut names)? > 0
-        && names.trim_ascii().is_empty()
-    {
-        names.clear();
-        line += 1;
-    }
+    let (mut names, mut start) = read_header(&mut input, end, line - 1, &mut line)?;
     if let Some(header) = recipe.header.filter(|_| names.is_empty()) {
         return Err(InvalidInput(format!("--header {header}: nothing is in that line or behind it")).into());
     }
-    let behind = input.fill_buf()?;
-    let mut start = [&names, behind.get(..MAX_INSPECTED_BYTES).unwrap_or(behind)].concat();
-    if end == LineEnd::Cr {
-        start.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
+    if let (Some(declared), None, None) = (&recipe.typing.declared, recipe.header, &recipe.names) {
+        let is_column =
+            |name: &str| declared.has_column(name.as_bytes()) || declared.column_for(name).is_some();
+        if let Some(below) = csv_header::below_title(&start, line, recipe.delimiter.or(said), is_column) {
+            let between = below.saturating_sub(line + 1);
+            line = below;
+            (names, start) = read_header(&mut input, end, between, &mut line)?;
+        }
     }
     let delimiter = recipe.delimiter.or(said).or_else(|| csv_header::delimiter(&start));
     if recipe.header.is_none() && recipe.names.is_none() {
@@ -139,6 +134,32 @@ fn each_row(
         visit(line, &row, delimiter)?;
     }
     Ok(())
+}
+
+/// Skips some lines, and then the empty ones, which it adds to `line`. Returns the next line, and the text to inspect, which
+/// starts with that line and has LF line endings.
+fn read_header(
+    input: &mut impl BufRead,
+    end: LineEnd,
+    skipped: u64,
+    line: &mut u64,
+) -> Result<(Vec<u8>, Vec<u8>)> {
+    for _ in 0..skipped {
+        input.skip_until(end.byte())?;
+    }
+    let mut names = Vec::new();
+    while input.by_ref().take(MAX_LINE_BYTES).read_until(end.byte(), &mut names)? > 0
+        && names.trim_ascii().is_empty()
+    {
+        names.clear();
+        *line += 1;
+    }
+    let behind = input.fill_buf()?;
+    let mut start = [&names, behind.get(..MAX_INSPECTED_BYTES).unwrap_or(behind)].concat();
+    if end == LineEnd::Cr {
+        start.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
+    }
+    Ok((names, start))
 }
 
 /// The header that the options give to a table whose first row has `width` cells.

@@ -1,6 +1,6 @@
 //! Gives each CSV column one type, as named by the user, declared or inferred from its cells, and converts cells to it.
 
-use super::date_format::DateFormat;
+use super::date_format::{self, DateFormat};
 use super::declared::Declared;
 use super::numeral::{DecimalMark, Reading};
 use super::profile::{Example, Profile, boolean, is_missing};
@@ -269,7 +269,7 @@ impl Column {
 
     /// A cell in none of the formats is left to the conversion of the record.
     fn date(&mut self, declared: ColumnType, cell: &str, notes: &mut Vec<String>) -> String {
-        if let Some(date) = self.date_formats.iter().find_map(|format| format.read(cell)) {
+        if let Some(date) = date_format::read(&self.date_formats, cell) {
             return date;
         }
         if self.suggests_date_format && declared.convert(sql_value::Value::Text(cell.into())).is_err() {
