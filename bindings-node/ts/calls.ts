@@ -59,8 +59,8 @@ export abstract class Calls extends Emitter<ClientEvents> {
    * Creates a stream unless it exists, and returns it.
    *
    * Rejects with `AlreadyExistsError` only if `ifNotExists` is false; `FailedPreconditionError` if the stream exists
-   * with another number of shards; `InvalidArgumentError` if the server rejects the name or an option;
-   * `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`.
+   * with another number of shards or with less protection; `InvalidArgumentError` if the server rejects the name or an
+   * option; `UnimplementedError` if the server does not support one of the options; `OutcomeUnknownError`.
    */
   createStream(name: string, options?: StreamOptions & CallOptions): Promise<StreamInfo> {
     return this.call('create_stream', { name }, options, 'stream')

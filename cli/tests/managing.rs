@@ -214,7 +214,8 @@ fn creations_can_be_repeated_and_report_differences() {
     for (command, more, code, says) in [
         (&stream[..], &["--shards", "2", "--retention-bytes", "1MB"][..], 0, ""),
         (&stream, &[], 0, ""),
-        (&stream, &["--retention-bytes", "2MB"], 0, "retention_bytes 1000000 instead of 2000000"),
+        (&stream, &["--retention-bytes", "500KB"], 0, "retention_bytes 1000000 instead of 500000"),
+        (&stream, &["--retention-bytes", "2MB"], 1, "retention_bytes 1000000 instead of 2000000"),
         (&stream, &["--shards", "1"], 1, "shard_count 2 instead of 1"),
         (&subscription, &["s", "--dead-letter-stream", "dead", "--offset", "earliest"], 0, ""),
         (&subscription, &["s"], 0, ""),

@@ -1042,8 +1042,8 @@ create_stream(Client, Name) -> create_stream(Client, Name, #{}).
 %% `if_not_exists' (true), `idempotency_window_secs'.
 %%
 %% Errors: `already_exists' only if `if_not_exists' is false; `failed_precondition' if the stream exists with another
-%% number of shards; `invalid_argument' if the server rejects the name or an option; `unimplemented' if the server
-%% does not support one of the options; `outcome_unknown'.
+%% number of shards or with less protection; `invalid_argument' if the server rejects the name or an option;
+%% `unimplemented' if the server does not support one of the options; `outcome_unknown'.
 -spec create_stream(client(), text(), options()) -> ok | {error, error()}.
 create_stream(Client, Name, Options) ->
     created(manage(Client, create_stream, [{name, hstreamdb_term:text(Name)}], options, Options)).

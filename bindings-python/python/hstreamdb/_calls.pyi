@@ -25,9 +25,10 @@ class ClientCalls:
         Result: `Stream`.
 
         Raises `AlreadyExistsError` only if `if_not_exists` is false; `FailedPreconditionError` if the
-        stream exists with another number of shards; `InvalidArgumentError` if the server rejects the name
-        or an option; `UnimplementedError` if the server does not support one of the options;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        stream exists with another number of shards or with less protection; `InvalidArgumentError` if the
+        server rejects the name or an option; `UnimplementedError` if the server does not support one of the
+        options; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
 
         Options:
         - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream
@@ -1238,9 +1239,10 @@ class SyncClientCalls:
         Result: `Stream`.
 
         Raises `AlreadyExistsError` only if `if_not_exists` is false; `FailedPreconditionError` if the
-        stream exists with another number of shards; `InvalidArgumentError` if the server rejects the name
-        or an option; `UnimplementedError` if the server does not support one of the options;
-        `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or `ClosedError`.
+        stream exists with another number of shards or with less protection; `InvalidArgumentError` if the
+        server rejects the name or an option; `UnimplementedError` if the server does not support one of the
+        options; `OutcomeUnknownError`; or, like every call, `UnavailableError`, `TimeoutError` or
+        `ClosedError`.
 
         Options:
         - `replication_factor`: Number of replicas of each record. Default: the server decides; upstream

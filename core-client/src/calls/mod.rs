@@ -240,7 +240,7 @@ calls! {
         /// Creates a stream unless it exists, and returns it.
         create_stream(name: String; options: StreamOptions) -> StreamInfo,
         [
-            AlreadyExists "only if `if_not_exists` is false", FailedPrecondition "if the stream exists with another number of shards",
+            AlreadyExists "only if `if_not_exists` is false", FailedPrecondition "if the stream exists with another number of shards or with less protection",
             InvalidArgument "if the server rejects the name or an option",
             Unimplemented "if the server does not support one of the options", OutcomeUnknown
         ],

@@ -11,7 +11,8 @@ pub enum Comparison {
     Same,
     /// The resource is usable, but other settings differ. The text is a warning for the user.
     Differs(String),
-    /// A setting differs that decides which records are read or in which order. The text is an error for the user.
+    /// A setting differs that decides which records are read or in which order, or the resource protects its records
+    /// less than was asked. The text is an error for the user.
     Conflicts(String),
 }
 
@@ -30,16 +31,29 @@ impl ChosenStreamSettings {
     /// Compares the settings with a stream that has this size limit and idempotency window.
     pub fn compare(&self, stream: &Stream, retention_bytes: u64, window_secs: Option<u32>) -> Comparison {
         let fixed = [difference("shard_count", self.shard_count, stream.shard_count)];
+        let remedy = "which cannot be changed; use another name, or delete the stream";
+        // A limit of 0 is none.
+        let keeps_more = |chosen: u64, actual: u64| actual != 0 && (chosen == 0 || chosen > actual);
         // A store may keep more replicas than were asked for.
         let replicas = self.replication_factor.filter(|chosen| *chosen > stream.replication_factor);
-        let others = [
+        let retention = stream.backlog_duration;
+        let longer =
+            self.backlog_duration_secs.filter(|chosen| keeps_more((*chosen).into(), retention.into()));
+        let larger = self.retention_bytes.filter(|chosen| keeps_more(*chosen, retention_bytes));
+        let window_secs = window_secs.unwrap_or(0);
+        let wider = self.idempotency_window_secs.filter(|chosen| *chosen > window_secs);
+        let weaker = [
             difference("replication_factor", replicas, stream.replication_factor),
-            difference("backlog_duration_secs", self.backlog_duration_secs, stream.backlog_duration),
-            difference("retention_bytes", self.retention_bytes, retention_bytes),
-            difference("idempotency_window_secs", self.idempotency_window_secs, window_secs.unwrap_or(0)),
+            difference("backlog_duration_secs", longer, retention),
+            difference("retention_bytes", larger, retention_bytes),
+            difference("idempotency_window_secs", wider, window_secs),
         ];
-        let remedy = "which cannot be changed; use another name, or delete the stream";
-        comparison("stream", &stream.stream_name, &fixed, remedy, &others)
+        let others = [
+            difference("backlog_duration_secs", self.backlog_duration_secs, retention),
+            difference("retention_bytes", self.retention_bytes, retention_bytes),
+            difference("idempotency_window_secs", self.idempotency_window_secs, window_secs),
+        ];
+        comparison("stream", &stream.stream_name, (&fixed, remedy), &weaker, &others)
     }
 }
 
@@ -102,7 +116,9 @@ impl ChosenSubscriptionSettings {
             difference("backoff_max_ms", self.backoff_max_ms.map(u64::from), queue.backoff_max_ms),
             difference("hold_records", self.hold_records, policy.hold_records),
         ];
-        comparison("subscription", &existing.subscription_id, &fixed, remedy, &others)
+        let weaker =
+            [difference("hold_records", self.hold_records.filter(|holds| *holds), policy.hold_records)];
+        comparison("subscription", &existing.subscription_id, (&fixed, remedy), &weaker, &others)
     }
 }
 
@@ -114,22 +130,67 @@ fn difference<T: Debug + PartialEq>(setting: &str, chosen: Option<T>, actual: T)
 fn comparison(
     kind: &str,
     name: &str,
-    fixed: &[Option<String>],
-    remedy: &str,
+    (fixed, remedy): (&[Option<String>], &str),
+    weaker: &[Option<String>],
     others: &[Option<String>],
 ) -> Comparison {
     let list = |differences: &[Option<String>]| {
         differences.iter().flatten().map(String::as_str).collect::<Vec<_>>().join(", ")
     };
     let fixed = list(fixed);
+    let weaker = list(weaker);
     let others = list(others);
     if !fixed.is_empty() {
         Comparison::Conflicts(format!("{kind} {name:?} exists with {fixed}, {remedy}"))
+    } else if !weaker.is_empty() {
+        Comparison::Conflicts(format!(
+            "{kind} {name:?} exists with {weaker}, which protects its records less; change the {kind}, or remove the option"
+        ))
     } else if !others.is_empty() {
         Comparison::Differs(format!(
             "{kind} {name:?} exists with {others}, and keeps these settings; change the {kind} or the options"
         ))
     } else {
         Comparison::Same
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_wish_for_more_protection_conflicts() {
+        let stream = Stream { replication_factor: 2, backlog_duration: 60, ..Stream::default() };
+        let outcome = |choose: fn(&mut ChosenStreamSettings)| {
+            let mut chosen = ChosenStreamSettings::default();
+            choose(&mut chosen);
+            match chosen.compare(&stream, 1000, Some(30)) {
+                Comparison::Same => "same",
+                Comparison::Differs(_) => "differs",
+                Comparison::Conflicts(_) => "conflicts",
+            }
+        };
+        assert_eq!(outcome(|_| ()), "same");
+        assert_eq!(outcome(|chosen| chosen.replication_factor = Some(1)), "same");
+        assert_eq!(outcome(|chosen| chosen.replication_factor = Some(3)), "conflicts");
+        assert_eq!(outcome(|chosen| chosen.backlog_duration_secs = Some(59)), "differs");
+        assert_eq!(outcome(|chosen| chosen.backlog_duration_secs = Some(61)), "conflicts");
+        assert_eq!(outcome(|chosen| chosen.backlog_duration_secs = Some(0)), "conflicts");
+        assert_eq!(outcome(|chosen| chosen.retention_bytes = Some(999)), "differs");
+        assert_eq!(outcome(|chosen| chosen.retention_bytes = Some(0)), "conflicts");
+        assert_eq!(outcome(|chosen| chosen.idempotency_window_secs = Some(29)), "differs");
+        assert_eq!(outcome(|chosen| chosen.idempotency_window_secs = Some(31)), "conflicts");
+    }
+
+    #[test]
+    fn a_missing_hold_conflicts_and_an_unwanted_one_differs() {
+        let compare = |chosen, hold_records| {
+            let policy = SubscriptionPolicy { hold_records, ..SubscriptionPolicy::default() };
+            let chosen = ChosenSubscriptionSettings { hold_records: Some(chosen), ..Default::default() };
+            chosen.compare("", &Subscription::default(), &policy)
+        };
+        assert!(matches!(compare(true, false), Comparison::Conflicts(_)));
+        assert!(matches!(compare(false, true), Comparison::Differs(_)));
     }
 }

@@ -140,7 +140,7 @@ async fn creations_accept_existing_resources_and_producer_names_are_managed() {
             "admin",
             "/v1/streams",
             stream("s", json!({"retention_bytes": 0})),
-            200,
+            409,
             "retention_bytes 900 instead of 0",
         ),
         ("admin", "/v1/streams", stream("s", json!({"shard_count": 1})), 409, "shard_count 2 instead of 1"),
