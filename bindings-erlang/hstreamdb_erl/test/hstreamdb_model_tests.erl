@@ -167,7 +167,7 @@ returned_forms(Url) ->
     {ok, Direct} = hstreamdb:record_to_row(Record, #{native => elixir}),
     ?assertEqual([true, true], [lists:member(Decimal, maps:values(Row)) || Row <- [Elixir, Direct]]),
     [?assertMatch({ok, _}, hstreamdb_codec:encode(Schema, Row)) || Row <- [Native, Elixir]],
-    ?assertEqual({ok, Value}, read_as(Native, Schema, Schema)),
+    ?assertEqual({ok, Value}, hstreamdb:value(Record, Schema)),
     %% Without a schema, a binary is a string.
     Untyped = maps:filter(fun(Field, _) -> map_get(Field, Schema) =/= bytes end, Value),
     [?assertMatch({ok, _}, hstreamdb:hrecord_encode(Row)) || Row <- [Untyped, Native, Elixir]],

@@ -101,7 +101,7 @@ def parse_export(text: str | bytes) -> Any:
     """Parses JSON in which a number may have a label."""
 
     def unlabelled(fields: dict[str, Any]) -> Any:
-        is_number = len(fields) == 1 and next(iter(fields)).startswith("$number") and fields not in LABELS + OBJECTS
+        is_number = len(fields) == 1 and next(iter(fields)).startswith("$number") and fields not in OBJECTS
         return Decimal(*fields.values()) if is_number else fields
 
     return json.loads(text, parse_float=Decimal, object_hook=unlabelled)
