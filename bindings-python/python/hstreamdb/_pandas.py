@@ -1,12 +1,12 @@
 """Builds pandas frames that keep large integers. pandas makes floats of integers that share a column with a null."""
 
 import importlib
-from typing import Any, Dict, List, Optional
+from typing import Any, List, Optional
 
 _MAX_EXACT = 2**53
 
 
-def frame_of_rows(rows: List[Dict[str, Any]], columns: Optional[List[str]] = None) -> Any:
+def frame_of_rows(rows: List[Any], columns: Optional[List[str]] = None) -> Any:
     pandas = importlib.import_module("pandas")
     frame = pandas.DataFrame(rows, columns=columns)
     for name in frame.select_dtypes("float").columns:

@@ -49,8 +49,8 @@ pub(super) fn check(start: &[u8], line: u64, delimiter: Option<u8>) -> Result<()
     ))
 }
 
-/// Returns the line of a header that has only names of columns, if all rows above it are narrower and the first names no
-/// column. The other arguments are those of [`check`].
+/// Returns the line of a header that has only names of columns, if all rows above it are narrower and the first names
+/// no column. The other arguments are those of [`check`].
 pub(super) fn below_title(
     start: &[u8],
     line: u64,

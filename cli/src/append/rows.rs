@@ -136,8 +136,8 @@ fn each_row(
     Ok(())
 }
 
-/// Skips some lines, and then the empty ones, which it adds to `line`. Returns the next line, and the text to inspect, which
-/// starts with that line and has LF line endings.
+/// Skips some lines, and then the empty ones, which it adds to `line`. Returns the next line, and the text to inspect,
+/// which starts with that line and has LF line endings.
 fn read_header(
     input: &mut impl BufRead,
     end: LineEnd,

@@ -6,7 +6,7 @@ mod parts;
 use crate::connection::Destination;
 use crate::interrupt::{INTERRUPTED, Interrupt};
 use crate::progress::Progress;
-use crate::read;
+use crate::read::{self, Gaps};
 use crate::show::Show;
 use crate::waiting;
 use anstream::eprintln;
@@ -85,9 +85,11 @@ impl Copy {
             }
         };
         let progress = Progress::new(None, false);
-        let (copied, outcome) = copy(&reader, schedule, &producer, &mut checkpoint, &progress).await;
+        let mut gaps = Gaps::default();
+        let (copied, outcome) =
+            copy(&reader, &mut gaps, schedule, &producer, &mut checkpoint, &progress).await;
         progress.clear();
-        let code = read::Gaps::default().finish(&reader);
+        let code = gaps.finish(&reader);
         checkpoint.save()?;
         let next = match &self.state {
             Some(_) => "run the same command to resume",
@@ -137,6 +139,7 @@ struct Sent {
 /// The first failed record stops the copy.
 async fn copy(
     reader: &Reader,
+    gaps: &mut Gaps,
     mut schedule: Option<Schedule>,
     producer: &Producer,
     checkpoint: &mut Checkpoint,
@@ -154,6 +157,7 @@ async fn copy(
                 () = handed_over.closed() => return Ok(false),
                 batch = next_parts(reader, schedule.as_mut()) => batch?,
             };
+            gaps.report(reader);
             let Some((parts, mut bytes)) = batch else { return Ok(false) };
             for Part { records, last, may_be_refused } in parts {
                 let count = records.len() as u64;

@@ -11,8 +11,8 @@ const SPAN_FACTOR: u32 = 4;
 /// Beyond this look-back period, the whole stream is read.
 const MAX_SPAN: Duration = Duration::from_secs(400 * 86_400);
 
-/// Returns the newest `count` records, oldest first, and the reader that has ended after them. Streams can only be read forwards, so
-/// this reads the last second, then the last four, and so on until it has enough.
+/// Returns the newest `count` records, oldest first, and the reader that has ended after them. Streams can only be read
+/// forwards, so this reads the last second, then the last four, and so on until it has enough.
 ///
 /// # Errors
 /// Reading failed.

@@ -38,7 +38,7 @@ impl Client {
     ///
     /// # Errors
     /// - `AlreadyExists` if [`if_not_exists`](StreamOptions::if_not_exists) is false.
-    /// - `FailedPrecondition` if the stream exists with another number of shards than was given, or with less protection.
+    /// - `FailedPrecondition` if the stream exists with another number of shards or less protection than was given.
     /// - `InvalidArgument` if the server rejects the name or an option.
     /// - `Unimplemented` if the server does not support one of the options. Nothing was created.
     /// - `OutcomeUnknown` if `if_not_exists` is false and the connection broke after the request was sent.

@@ -15,7 +15,7 @@ pub(crate) struct BackupFlags {
     /// With `backup`: check the files of an existing backup instead of taking one; needs no store
     #[arg(long, requires = "command")]
     pub verify: bool,
-    /// With `backup` and --store: leave out the records on NATS servers that do not answer, and keep that incomplete backup
+    /// With `backup` and --store: take an incomplete backup if NATS servers do not answer
     #[arg(long, requires = "command", conflicts_with = "verify")]
     pub skip_unreachable: bool,
     /// With `backup`: exit with 1 if the backup lacks records, which it always does
