@@ -160,7 +160,10 @@ test('a field that the schema drops is not stored', async () => {
     }
   }
   assert.deepEqual((await readBack({ toJSON: () => user }, name)).json(), { name: 'Ann' })
-  for (const owner of [new Account(), { toJSON: () => user }]) {
+  function copy() {
+    return { ...this }
+  }
+  for (const owner of [new Account(), { toJSON: () => user }, { toJSON: copy, ...user }, { ...user, toJSON: copy }]) {
     assert.deepEqual((await readBack({ owner }, z.object({ owner: name }))).json(), { owner: { name: 'Ann' } })
   }
   const hashed = name.extend({ password: z.string().optional() }).transform(({ password }) => ({

@@ -4,7 +4,7 @@ import { types } from 'node:util'
 import { hasFields } from './conversions.js'
 import { mapItems } from './labels.js'
 import type { Path } from './standard-schema.js'
-import { isPlain, isStoredAsJson } from './values.js'
+import { isPlain, isStoredAsJson, jsonOf } from './values.js'
 
 type Revise = (given: unknown, read: unknown, step: string | number) => unknown
 
@@ -33,7 +33,7 @@ function revised(given: unknown, read: unknown, revise: Revise): unknown {
   if (given === read || typeof given !== 'object') return given
   const inner: Revise = (part, readPart, step) => (part === readPart ? part : revise(part, readPart, step))
   if (isPlain(read) && isStoredAsJson(given)) {
-    const json = given.toJSON()
+    const json = jsonOf(given)
     const changed = revised(json, read, revise)
     return changed === json ? given : changed
   }

@@ -3,7 +3,7 @@ import { isDeepStrictEqual, types } from 'node:util'
 
 import type { Path } from './standard-schema.js'
 import { copyStoredForms } from './stored-forms.js'
-import { hasHiddenContent, isBytes, isOpaque, isPlain, isStoredAsJson } from './values.js'
+import { hasHiddenContent, isBytes, isOpaque, isPlain, isStoredAsJson, jsonOf } from './values.js'
 
 /** Exceeds the depth of any record, and ends a cycle. */
 const MAX_DEPTH = 64
@@ -110,7 +110,7 @@ function gettersOf(value: object): unknown[] {
 function inFields(given: Fields, read: Fields, fieldNames: ReadonlySet<string>, depth: number): Difference | undefined {
   for (const name in given) {
     const field = given[name]
-    if (name === 'toJSON' && isStoredAsJson(given)) return differenceOf(given.toJSON(), read, fieldNames, depth)
+    if (name === 'toJSON' && isStoredAsJson(given)) return differenceOf(jsonOf(given), read, fieldNames, depth)
     // An undefined field is a missing one, and a function is a method.
     if (field === read[name] || field === undefined || typeof field === 'function') continue
     const difference = differenceOf(field, read[name], fieldNames, depth)

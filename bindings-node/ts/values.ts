@@ -193,3 +193,9 @@ export function isStoredAsJson(value: unknown): value is { toJSON(): unknown } {
   if (typeof (value as { toJSON?: unknown } | null | undefined)?.toJSON !== 'function') return false
   return !isPlain(value) || Object.prototype.propertyIsEnumerable.call(value, 'toJSON')
 }
+
+/** Returns the result of `toJSON`. As in `JSON.stringify`, a method of that result is not called in turn. */
+export function jsonOf(value: { toJSON(): unknown }): unknown {
+  const json = value.toJSON()
+  return isStoredAsJson(json) ? { ...json, toJSON: undefined } : json
+}

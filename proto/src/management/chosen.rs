@@ -32,7 +32,7 @@ impl ChosenStreamSettings {
     pub fn compare(&self, stream: &Stream, retention_bytes: u64, window_secs: Option<u32>) -> Comparison {
         let fixed = [difference("shard_count", self.shard_count, stream.shard_count)];
         let remedy = "which cannot be changed; use another name, or delete the stream";
-        // A limit of 0 is none.
+        // 0 means unlimited.
         let keeps_more = |chosen: u64, actual: u64| actual != 0 && (chosen == 0 || chosen > actual);
         // A store may keep more replicas than were asked for.
         let replicas = self.replication_factor.filter(|chosen| *chosen > stream.replication_factor);

@@ -18,7 +18,7 @@ pub(crate) struct BackupFlags {
     /// With `backup` and --store: take an incomplete backup if NATS servers do not answer
     #[arg(long, requires = "command", conflicts_with = "verify")]
     pub skip_unreachable: bool,
-    /// With `backup`: exit with 1 if the backup lacks records, which it always does
+    /// With `backup`: no effect, because an incomplete backup always exits with 1
     #[arg(long, requires = "command")]
     pub require_complete: bool,
     /// With `restore`: FOLDER is a data directory that was put back from a snapshot or a copy; keep its data, and make
